@@ -20,6 +20,8 @@ SANDBOX: Final = "sandbox"
 """The tier of the sandbox in which the device runs other people's code."""
 RUNS_CODE: Final = "runs_code"
 """Required by activities that run whatever their caller chooses. Leaders derive it; see `WorkerPeer.offered`."""
+PLAIN: Final = "plain"
+"""Marks the result of a pickled call that is itself no pickle: `(PLAIN, [header, *buffers])`."""
 _NAMED: Final = re.compile(r"python\.(?:functions|pickle)\b[\w.]*")
 
 

@@ -35,6 +35,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
+from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.peer.jobs.job_device import JobDevice
@@ -85,6 +86,7 @@ class PeerSettings(msgspec.Struct, frozen=True):
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may bring pickles, which is any code of their leader.
         resources: amounts that the owner declares; see `bench.resources`.
+        sandbox: for other people's code; None if the owner has not enabled it.
         journal: folder where jobs are stored, so that they outlive this peer; None stores none.
     """
 
@@ -101,6 +103,7 @@ class PeerSettings(msgspec.Struct, frozen=True):
     script_processes: bool = False
     """Run the scripts of stored jobs in child processes."""
     resources: dict[str, int] = {}
+    sandbox: Sandbox | None = None
 
 
 class JobEngine:
@@ -136,14 +139,13 @@ class JobEngine:
         self.codec = registry.codec(self.blobs.wire_type())
         self._scratch = ProcessDirectory(Path(tempfile.gettempdir()))
         self._packages = {name: found for name, found in registry.packages.items() if name != meshwit.__name__}
-        self._make_pool = partial(
-            WorkerPool,
-            codec=self.codec,
-            codec_factory="meshwit.peer.exec.task_loader:make_codec",
-            codec_setup=self._worker_setup(),
-            idle_s=settings.idle_s,
-        )
-        self._pool = self._make_pool(settings.workers)
+        self._pool_options: dict[str, Any] = {
+            "codec": self.codec,
+            "codec_factory": "meshwit.peer.exec.task_loader:make_codec",
+            "codec_setup": self._worker_setup(),
+            "idle_s": settings.idle_s,
+        }
+        self._pool = WorkerPool(settings.workers, **self._pool_options)
 
     def _worker_setup(self) -> dict[str, Any]:
         kinds = self.registry.offer.types.values()
@@ -172,6 +174,7 @@ class JobEngine:
         allowed = function_capabilities(settings.functions, pickle=settings.allow_pickle)
         supply = device_supply(settings.resources, (await loop.run_in_executor(None, known_gpus)).found)
         self.capabilities = {"peer": self.name, FINDS_PROGRAMS: True} | found | allowed | supply.capabilities()
+        self.capabilities |= settings.sandbox.capabilities() if settings.sandbox else {}
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
@@ -214,7 +217,8 @@ class JobEngine:
             functions=settings.functions,
             allow_pickle=settings.allow_pickle,
             supply=supply,
-            make_pool=partial(self._make_pool, 1),
+            pool_options=self._pool_options,
+            sandbox=settings.sandbox,
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(device, self.mesh)

@@ -31,7 +31,7 @@ from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.engine import JobEngine
-from meshwit.peer.jobs.job_requests import JobRequests, settings_of
+from meshwit.peer.jobs.job_requests import JobRequests, sandbox_of, settings_of
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
@@ -87,7 +87,7 @@ async def running_parts(
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
         saved, name=options.name, slots=options.slots, properties=options.properties or {},
-        resources=options.resources or {},
+        resources=options.resources or {}, sandbox=bool(options.sandbox), sandbox_limits=options.sandbox_limits,
         functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
     )  # fmt: skip
     save_state(profile.folder, chosen)  # admission may take days
@@ -258,6 +258,8 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )
+    if sandbox := sandbox_of(options):
+        found |= sandbox.capabilities()
     for more in usable.values():
         found |= more
     profile = MemberProfile(

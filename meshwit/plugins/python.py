@@ -23,8 +23,9 @@ from functools import lru_cache, partial
 from types import ModuleType, TracebackType
 from typing import Any, Final
 
+from meshwit.bench.allowed_functions import PLAIN
 from meshwit.blob import Blob
-from meshwit.codec import Buffer
+from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
@@ -43,9 +44,10 @@ SMALL_FUNCTIONS_MAX: Final = 256
 """Number of recent by-value functions that a worker process caches."""
 LARGE_FUNCTIONS_MAX: Final = 2
 """The same limit for functions large enough to be sent as blobs."""
+NOT_PLAIN: Final = "without `meshwit up --allow-pickle`, the caller accepts only plain values from this device"
 NO_PICKLE: Final = (
     "this device runs arbitrary code only for its owner, who can claim both devices with `meshwit mine`, or "
-    "allow it to all members, with `meshwit up --allow-pickle`"
+    "allow it to all members, with `meshwit up --sandbox` or `meshwit up --allow-pickle`"
 )
 
 
@@ -72,8 +74,10 @@ class Python(Controller):
             raise PermissionError(NO_PICKLE)
         if not isinstance(call, bytes):
             raise ValueError("a pickle is bytes")
+        if context.plain_results:
+            return _plain_result(_called(call, buffers or (), code), context)
         try:
-            head, results = with_short_head(*_result_of(call, buffers or (), code))
+            head, results = with_short_head(*pickled_result(_called(call, buffers or (), code)))
             # Copy: results are sent after later calls, which may overwrite the same array.
             most = ALONE_BYTES_MAX if context.for_program else math.inf
             return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
@@ -100,16 +104,31 @@ def answer_of(
 ) -> tuple[bool, bytes, list[bytes]]:
     """The outcome of a pickled call, as `CallPickled` returns it: True with its result, or False with its exception."""
     try:
-        good, (head, parts) = True, _result_of(call, buffers, code)
+        good, (head, parts) = True, pickled_result(_called(call, buffers, code))
     except BaseException as reason:
         good, (head, parts) = False, pickled_reason(reason)
     return good, head, [bytes(each) for each in parts]
 
 
-def _result_of(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> tuple[bytes, list[memoryview]]:
+def _called(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     function, arguments, named = loaded(call, buffers)
     function = function if code is None else function_of(code)
-    return pickled_result(function(*arguments, **named))
+    return function(*arguments, **named)
+
+
+def _plain_result(value: Any, context: Context) -> tuple[str, list[bytes | Blob]]:
+    try:
+        header, buffers = Codec().encode(value.as_plain_result() if hasattr(type(value), "as_plain_result") else value)
+    except CodecError as reason:
+        raise TypeError(f"{NOT_PLAIN}: {str(reason).partition(';')[0]}") from None
+    parts = memoryview(header), *buffers
+    return PLAIN, [context.blobs.put(each) if each.nbytes > ALONE_BYTES_MAX else bytes(each) for each in parts]
+
+
+def plain_value(parts: Iterable[bytes | Blob]) -> Any:
+    """Decode a `PLAIN` result. It can hold only native types, so no code of its sender runs. Raises CodecError."""
+    header, *buffers = (each.read() if isinstance(each, Blob) else each for each in parts)
+    return with_own_arrays(Codec().decode(header, buffers))
 
 
 def pickled(value: object, dumps: Callable[..., bytes] = pickle.dumps) -> tuple[bytes, list[memoryview]]:

@@ -128,7 +128,7 @@ def overlap(futures):
 
 
 def test_needs_may_be_numbers_of_any_type(executor):
-    needs = executor.options(cores=numpy.int64(1), memory=2e6)._needs
+    needs = executor.options(cores=numpy.int64(1), memory=2e6)._needs.resources
     assert (type(needs.cores), type(needs.memory_bytes)) == (int, int)
 
 

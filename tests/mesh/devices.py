@@ -40,6 +40,7 @@ class Device:
         self.home = folder / "home"
         self.log = folder / "log.txt"
         self.python = sys.executable
+        self.variables: dict[str, str] = {}
         self.blender = ""
         """The Blenders that it has, as `MESHWIT_BLENDER` names them."""
         self.hidden: Path | None = None
@@ -69,6 +70,7 @@ class Device:
             VARIABLE: "off",  # the hosts of the lab share memory, devices do not
             "PYTHONPATH": str(ROOT),
             "PYTHONUNBUFFERED": "1",
+            **self.variables,
         }
 
     def up(self, *options: str, typed: bool = False) -> None:

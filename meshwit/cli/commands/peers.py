@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from meshwit.bench.program_requirements import undecided, with_program_names
 from meshwit.bench.requirements import Requirement, parse_requirement
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.hosting.up_table import OPEN, LiveTable, offer_texts, other_meshes_text, pending_texts
@@ -116,6 +117,10 @@ class Capable:
         capabilities = {one.id: one.capabilities for one in here if one.capabilities}
         self._here = here
         self.able, self.lacks = capable(requirement, capabilities)
+        expanded = with_program_names(requirement, lambda name: any(name in each for each in capabilities.values()))
+        for peer in self.lacks:
+            if rest := undecided(expanded, capabilities[peer]):
+                self.lacks[peer] = [f"checks {rest} when a job asks"]
         self.lacks |= {one.id: [UNKNOWN] for one in here if not one.capabilities}
 
     def noted(self, peer: PeerView) -> PeerView:

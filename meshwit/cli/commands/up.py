@@ -6,10 +6,11 @@ import importlib
 import shlex
 import sys
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
+from meshwit.bench.sizes import parse_size
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.peers import print_table
 from meshwit.cli.hosting.up_child import AskingChildPrompt, Child, ChildPrompt
@@ -18,6 +19,7 @@ from meshwit.cli.hosting.up_run import run_peer
 from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
 from meshwit.cli.local_peer import Home, errors_reported
 from meshwit.cli.output.terminal import is_terminal
+from meshwit.cli.run_options import parse_duration
 from meshwit.client import console
 from meshwit.client.connection.control_client import RunningPeer
 from meshwit.client.device.background_peer import (
@@ -32,6 +34,7 @@ from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
+from meshwit.system.sandbox.policy import SandboxLimits
 
 app = CommandLine()
 
@@ -76,6 +79,18 @@ def up(
             help="Packages whose functions, all of them, members may call by name: numpy,mypackage; remembered, '' for "
             "none.",
         ),
+    ] = None,
+    sandbox: Annotated[
+        bool | None,
+        Option(
+            "--sandbox/--no-sandbox",
+            default_shown=False,
+            help="Run other people's programs and Python functions in a sandbox; remembered.",
+        ),
+    ] = None,
+    sandbox_limits: Annotated[
+        str | None,
+        Option(metavar="LIMITS", help="Per task: memory=2GiB,disk=10GiB,processes=256,time=6h; remembered."),
     ] = None,
     allow_pickle: Annotated[
         bool,
@@ -130,6 +145,8 @@ def up(
             properties=read_properties(property),
             functions=read_functions(functions),
             allow_pickle=allow_pickle,
+            sandbox=sandbox,
+            sandbox_limits=None if sandbox_limits is None else _read_limits(sandbox_limits),
             resources=read_resources(resource),
             peers=tuple(read_host(each) for each in peer or ()),
             when=when,
@@ -142,6 +159,10 @@ def up(
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")
+        if sandbox and not (child or log):
+            found = importlib.import_module("meshwit.peer.exec.dedicated.sandbox").find_sandbox(home_folder(home))
+            if not found.tier:
+                raise CommandError(f"--sandbox: {found.problem}", "without it, other people's code is refused")
         if child:  # the parent command holds the startup lock
             _run_with_log(options, lambda: None, child=True, asks=asks)
             return
@@ -154,6 +175,29 @@ def up(
                 return
             started = start_in_background(options, asks=_is_interactive(as_json=as_json))
         _show_started(started, options, as_json=as_json)
+
+
+def _read_limits(text: str) -> SandboxLimits:
+    """Parse the value of `--sandbox-limits`. Raises CommandError."""
+    fields: dict[str, tuple[str, Callable[[str], Any]]] = {
+        "memory": ("memory_bytes", parse_size),
+        "disk": ("disk_bytes", parse_size),
+        "processes": ("processes", int),
+        "time": ("time_s", lambda value: parse_duration(value, "--sandbox-limits")),
+    }
+    given = {}
+    for part in filter(str.strip, text.split(",")):
+        name, _, value = map(str.strip, part.partition("="))
+        try:
+            field, parse = fields[name]
+            given[field] = parse(value)
+            is_valid = 0 < given[field] < 2**62
+        except (KeyError, ValueError):
+            is_valid = False
+        if not is_valid:
+            hint = "for example, memory=2GiB,disk=10GiB,processes=256,time=6h"
+            raise CommandError(f"--sandbox-limits: `{part}` is not a limit above zero", hint)
+    return SandboxLimits(**given)
 
 
 def _run_with_log(options: UpOptions, end_turn: Callable[[], None], *, child: bool, asks: bool) -> None:

@@ -42,6 +42,7 @@ def in_order(peers: Sequence[PeerView]) -> list[PeerView]:
 def peer_cells(peer: PeerView) -> tuple[str, ...]:
     """The cells of a peer's row, in HEADERS order; `-` if unknown."""
     here = peer.state in ("alive", "suspect")
+    sandbox = str(peer.capabilities.get("sandbox", ""))
     return (
         shown(peer.name),
         f"{peer.score:,.0f}" if peer.score else "-",
@@ -53,7 +54,7 @@ def peer_cells(peer: PeerView) -> tuple[str, ...]:
         round_trip_text(peer) if here else "-",
         seen_text(peer),
         one_line(peer.person, PERSON_CHARS_MAX),
-        one_line(peer.note, NOTE_CHARS_MAX),
+        one_line("; ".join(filter(None, (peer.note, sandbox and f"sandbox: {sandbox}"))), NOTE_CHARS_MAX),
     )
 
 

@@ -102,6 +102,14 @@ def as_arguments(options: UpOptions) -> list[str]:
         arguments += ["--functions", ",".join(options.functions)]
     if options.resources is not None:
         arguments += ["--resource", ",".join(f"{name}={amount}" for name, amount in options.resources.items())]
+    if options.sandbox is not None:
+        arguments.append("--sandbox" if options.sandbox else "--no-sandbox")
+    if (limits := options.sandbox_limits) is not None:
+        memory = f",memory={limits.memory_bytes}" if limits.memory_bytes else ""
+        arguments += [
+            "--sandbox-limits",
+            f"disk={limits.disk_bytes},processes={limits.processes},time={limits.time_s:f}s{memory}",
+        ]
     if options.allow_pickle:
         arguments.append("--allow-pickle")
     for host, port in options.peers:

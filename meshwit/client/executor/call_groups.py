@@ -107,7 +107,14 @@ class CallGroup:
         finally:
             self._stream.follow(again, max(0, made - 1))
 
-    def _take(self, outcome: GroupOutcome) -> None:
+    def _take(self, outcome: GroupOutcome | list[Any]) -> None:
+        if not isinstance(outcome, GroupOutcome):  # from a sandbox: nothing in it may be unpickled
+            match outcome:
+                case [float(seconds), *values] if len(values) <= len(self._calls):
+                    self.values += values
+                    if len(values) == len(self._calls) and seconds > 0:
+                        self.call_s = seconds / len(values)
+            return
         unpickled = (loaded(*each) if type(each) is tuple else each for each in outcome.values)
         try:
             self.values.extend(outcome.values if FIXED.issuperset(map(type, outcome.values)) else unpickled)

@@ -33,7 +33,7 @@ from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
-from meshwit.plugins.python import loaded, with_own_arrays, with_short_head
+from meshwit.plugins.python import loaded, plain_value, with_own_arrays, with_short_head
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.program_modules import MODULES
 from meshwit.pycall.caller_state.program_state import (
@@ -53,7 +53,8 @@ from meshwit.pycall.worker.grouped_calls import FlatCalls
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run "
     "any code. Devices accept it from devices with the same owner (`meshwit mine`), or with `meshwit up "
-    "--allow-pickle` on both; `meshwit up --functions PACKAGE` allows a package's functions with numbers, "
+    "--allow-pickle` on both, or in a sandbox with `meshwit up --sandbox`; "
+    "`meshwit up --functions PACKAGE` allows a package's functions with numbers, "
     "strings, lists and arrays; meshwit.Executor(here=True) needs none of them"
 )
 NO_FUNCTION: Final = (
@@ -463,6 +464,8 @@ def _failed(reason: Exception) -> Future[Any]:
 
 def _unpickled(outcome: Any) -> Any:
     """The value of a pickled call. Raises the exception of the function."""
+    if len(outcome) == 2:  # see `allowed_functions.PLAIN`
+        return plain_value(outcome[1])
     good, head, buffers = outcome
     value = loaded(head, buffers)
     if good:

@@ -119,9 +119,14 @@ class BlobStore:
             "Blob",
             Blob,
             lambda blob: [blob.hash, blob.size, blob.media_type],
-            lambda data: self.bind(*data),
+            lambda data: self._bind_received(*data),
             blob=lambda blob: (blob.hash, blob.size),
         )
+
+    def _bind_received(self, hash: str, size: int, media_type: str) -> Blob:
+        if not (isinstance(hash, str) and hash.isalnum()):  # it becomes a path
+            raise ValueError("the hash of a blob is invalid")
+        return self.bind(hash, size, media_type)
 
     def pin(self, hash: str) -> None:
         """Keep a blob, or its partial file, from eviction until as many calls of `unpin`."""

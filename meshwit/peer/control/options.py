@@ -9,6 +9,7 @@ from typing import Literal, Protocol
 import msgspec
 
 from meshwit.peer.control.api import PeerApi
+from meshwit.system.sandbox.policy import SandboxLimits
 
 When = Literal["always", "idle", "plugged-in"]
 
@@ -24,6 +25,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         functions: packages whose functions members may call by name; None for the previous ones.
         allow_pickle: members may send pickles, which can run any code.
         resources: amounts that tasks can take, by name; None for the previous ones.
+        sandbox: run other people's code in a sandbox, within `sandbox_limits`; None for the previous choice.
         peers: hosts to contact besides those found, with their ports; port 0 if none was given.
         when: the times at which it works for others; None for the previous ones, or always.
         invite: an invitation token; empty without.
@@ -41,6 +43,8 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     properties: dict[str, str] | None = None
     functions: tuple[str, ...] | None = None
     allow_pickle: bool = False
+    sandbox: bool | None = None
+    sandbox_limits: SandboxLimits | None = None
     resources: dict[str, int] | None = None
     peers: tuple[tuple[str, int], ...] = ()
     when: When | None = None

@@ -161,8 +161,15 @@ class Recalled(msgspec.Struct, frozen=True, array_like=True, tag=13):
     first: int
 
 
+class BlobChunk(msgspec.Struct, frozen=True, array_like=True, tag=14):
+    """A part of a blob from a sandbox, which cannot write to the device's store."""
+
+    data: bytes
+    is_last: bool
+
+
 ToWorker: TypeAlias = PrepareProgram | RunItems | RecallItems | Flush | Release | Stop | SegmentsFreed
-FromWorker: TypeAlias = WorkerReady | RunResults | Recalled | SegmentsFreed
+FromWorker: TypeAlias = WorkerReady | RunResults | Recalled | SegmentsFreed | BlobChunk
 
 _encoder: Final = msgspec.msgpack.Encoder()
 _to_worker: Final[msgspec.msgpack.Decoder[ToWorker]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToWorker))

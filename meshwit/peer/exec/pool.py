@@ -29,6 +29,7 @@ from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.frames import FrameError
 from meshwit.peer.exec.messages import (
     CUT_OFF,
+    BlobChunk,
     Flush,
     Recalled,
     RecallItems,
@@ -44,7 +45,7 @@ from meshwit.peer.exec.open_batches import OpenBatch, OpenBatches
 from meshwit.peer.exec.outbox import WorkerOutbox
 from meshwit.peer.exec.pool_core import PoolCore
 from meshwit.peer.exec.pool_deaths import KILLS_MAX, Death
-from meshwit.peer.exec.pool_ledger import RunRecord
+from meshwit.peer.exec.pool_ledger import RunRecord, Verdict
 from meshwit.peer.exec.process_start import exit_cause
 from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
@@ -329,10 +330,12 @@ class WorkerPool:
     def _frame(self, slot: int, worker: WorkerProcess, data: memoryview, inline: memoryview) -> None:
         try:
             message = read_from_worker(data)
+            if not worker.admits(message) or isinstance(message, BlobChunk):
+                return
             buffers = (
                 self._outbox.arrived(message.values, inline, worker.name) if isinstance(message, RunResults) else []
             )
-        except (msgspec.MsgspecError, FrameError, SegmentError):
+        except (msgspec.MsgspecError, FrameError, SegmentError, UnicodeDecodeError, RecursionError):
             worker.kill(0.0)  # none of its messages can be trusted
             return
         now = self._loop.time()
@@ -357,6 +360,9 @@ class WorkerPool:
             return
         self._trim_if_idle()
         cause, run = exit_cause(worker.returncode), self._core.running(slot)
+        if (failure := worker.verdict()) is not None:
+            cause = failure.message
+            self._core.condemn(slot, Verdict(at.serial, at.position, failure))
         on_death = None if run is None or self._core.is_dismissed(slot) else self._on_death.get(run.step_id)
         if on_death is not None:
             on_death(slot, cause)

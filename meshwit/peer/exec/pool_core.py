@@ -291,6 +291,10 @@ class PoolCore:
         self._kill(slot, now, effects)
         return effects
 
+    def condemn(self, slot_index: int, verdict: Verdict) -> None:
+        """A worker process was killed for a limit that is enforced elsewhere; `exited` follows."""
+        self._slots[slot_index].verdict = verdict
+
     def exited(self, slot_index: int, death: Death, now: float) -> list[Effect]:
         """A worker process has ended; all its messages were handed in before."""
         slot = self._slots[slot_index]

@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
@@ -67,20 +68,26 @@ def take(errors: IO[bytes]) -> StartedProcess:
     return start(errors)
 
 
-def start(errors: IO[bytes] | int, module: str = "meshwit.peer.exec.worker_main") -> StartedProcess:
+def start(
+    errors: IO[bytes] | int,
+    module: str = "meshwit.peer.exec.worker_main",
+    arguments: Sequence[str] = (),
+    *,
+    has_lifeline: bool = SYSTEM.has_lifeline,
+) -> StartedProcess:
     """Start a process, which blocks for about a millisecond. Raises OSError."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
         their_in, our_out = _pipe(theirs, ours)
         our_in, their_out = _pipe(ours, theirs)
         options: dict[str, Any] = {}
         lifeline = their_lifeline = -1
-        if SYSTEM.has_lifeline:
+        if has_lifeline:
             their_lifeline, lifeline = _pipe(theirs, ours)
             options["pass_fds"] = (their_lifeline,)
         root = str(Path(next(iter(meshwit.__path__))).parent)
         path = os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
         popen = subprocess.Popen(
-            [sys.executable, "-P", "-m", module, str(their_lifeline)],
+            [sys.executable, "-P", "-m", module, str(their_lifeline), *arguments],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,

@@ -31,7 +31,7 @@ FRACTION_PARTS: Final = 1_000_000
 IMPORT_MAX_NS: Final = 60_000_000_000
 """An import that takes longer counts as the task's own time from then on: it may never end."""
 
-_PAGE_BYTES: Final = 4096
+PAGE_BYTES: Final = 4096
 _CELLS: Final = 8
 
 
@@ -61,9 +61,9 @@ class ProgressPage:
     def __init__(self, path: Path, *, create: bool = False) -> None:
         with path.open("x+b" if create else "r+b") as file:
             if create:
-                file.write(bytes(_PAGE_BYTES))
+                file.write(bytes(PAGE_BYTES))
                 file.flush()
-            self._map = mmap.mmap(file.fileno(), _PAGE_BYTES)
+            self._map = mmap.mmap(file.fileno(), PAGE_BYTES)
         self._bytes = memoryview(self._map)
         self.cells = self._bytes[: _CELLS * 8].cast("Q")
         if not create:
@@ -71,19 +71,23 @@ class ProgressPage:
 
     def read(self) -> Progress:
         """Return the present task."""
-        cells = self.cells
-        importing_ns = cells[IMPORTING_NS]  # before STARTED_NS, which is written before it at the end of an import
-        serial, position, started_ns = cells[SERIAL], cells[POSITION], cells[STARTED_NS]
-        of, parts = divmod(cells[FRACTION], 1 << FRACTION_BITS)
-        fraction = parts / FRACTION_PARTS if of == position + 1 else None
-        loading = cells[LOADING_STEP] if cells[LOADING] else None
-        return Progress(serial, position, started_ns, loading, importing_ns, fraction)
+        return read_cells(self.cells)
 
     def close(self) -> None:
         """Unmap the page. May be called twice."""
         self.cells.release()
         self._bytes.release()
         self._map.close()
+
+
+def read_cells(cells: memoryview) -> Progress:
+    """Interpret the cells of a page."""
+    importing_ns = cells[IMPORTING_NS]  # before STARTED_NS, which is written before it at the end of an import
+    serial, position, started_ns = cells[SERIAL], cells[POSITION], cells[STARTED_NS]
+    of, parts = divmod(cells[FRACTION], 1 << FRACTION_BITS)
+    fraction = parts / FRACTION_PARTS if of == position + 1 else None
+    loading = cells[LOADING_STEP] if cells[LOADING] else None
+    return Progress(serial, position, started_ns, loading, importing_ns, fraction)
 
 
 def report_progress(fraction: float) -> None:

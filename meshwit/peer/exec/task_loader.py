@@ -27,6 +27,7 @@ from meshwit.files.ledger import (
 from meshwit.files.overwrite_protection import RunStart
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.progress_page import report_progress
@@ -55,7 +56,8 @@ class WorkerEnvironment(Codec):
     """
 
     def __init__(self, setup: Mapping[str, Any]) -> None:
-        self._blobs = BlobStore(Path(setup["blobs"]))
+        self._stores = [Path(setup[each]) for each in ("blobs", "inputs") if each in setup]  # a sandbox has both
+        self._blobs = LayeredStore(*self._stores) if "inputs" in setup else BlobStore(self._stores[0])
         super().__init__([self._blobs.wire_type()])
         self._scratch = Path(setup["scratch"])
         self.context = self.context_of(setup["roots"])
@@ -123,7 +125,7 @@ class WorkerEnvironment(Codec):
                 folder = Path(tempfile.mkdtemp(dir=self.context.cache)) / ABOVE
                 folder.mkdir(parents=True)
                 os.chdir(folder)
-                self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
+                self.foreign_files = ForeignFiles(folder, [*self._stores, self._scratch], self._scratch / MODULES)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
         if path != self._path:
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
@@ -340,6 +342,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             cores=program.get("cores", 0),
             start=program.get("start"),
         )
+        context.plain_results = program.get("plain_results", False)
     function_of = partial(_workshop.function_of, context=context)
     function = load_wrapped(
         program["task"],

@@ -132,6 +132,8 @@ class _RunState:
 class WorkerRuntime:
     """The work of the process, without its start and end."""
 
+    flush_ns = FLUSH_NS
+
     def __init__(self, config: WorkerConfig, capture: Capture, fd_in: int, fd_out: int) -> None:
         self._config = config
         self._capture = capture
@@ -301,7 +303,7 @@ class WorkerRuntime:
         cells, capture_fd, stderr_fd = self._page.cells, self._capture.fd, self._capture.stderr_fd
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
-        files = TASK_ENTRIES
+        files, flush_ns = TASK_ENTRIES, self.flush_ns
         flushed = now = clock()
         for position in range(state.run.count):
             cells[2] = now  # STARTED_NS; literal indices, since this loop is the cost of a no-op task
@@ -326,7 +328,7 @@ class WorkerRuntime:
             value = None
             started, now = now, clock()
             add_seconds((now - started) * 1e-9)
-            if now - flushed >= FLUSH_NS and position + 1 < state.stop:  # the last result goes with the end of the run
+            if now - flushed >= flush_ns and position + 1 < state.stop:  # the last result goes with the end of the run
                 self._flush(state)
                 flushed = now = clock()
 
@@ -435,7 +437,7 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
     return msgspec.json.decode(parts[1], type=WorkerConfig)
 
 
-def main() -> None:
+def main(runtime: type[WorkerRuntime] = WorkerRuntime) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     told = sys.argv[1]
@@ -458,7 +460,7 @@ def main() -> None:
         os.environ["PYTHONPATH"] = config.python_path
     capture = Capture(Path(config.capture))
     faulthandler.enable(capture.fd, all_threads=False)
-    WorkerRuntime(config, capture, fd_in, fd_out).serve()
+    runtime(config, capture, fd_in, fd_out).serve()
 
 
 class ImportClock:

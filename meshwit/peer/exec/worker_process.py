@@ -17,6 +17,7 @@ import psutil
 
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, frame
+from meshwit.peer.exec.messages import FromWorker, TaskFailure
 from meshwit.peer.exec.output_capture import STDERR_SUFFIX
 from meshwit.peer.exec.pipes import Piece, open_pipes
 from meshwit.peer.exec.process_trees import ProcessTrees
@@ -28,8 +29,8 @@ from meshwit.system.start_watch import StartWatch
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""
 _REAP_S: Final = 0.001
-_DETAIL_BYTES_MAX: Final = 4096
-_CAPTURE_BYTES_MAX: Final = 16 << 20
+DETAIL_BYTES_MAX: Final = 4096
+CAPTURE_BYTES_MAX: Final = 16 << 20
 _END_S: Final = 10.0  # limit for a process that the system cannot end
 _LOOK_S: Final = 0.002
 _FAMILY_AFTER_S: Final = 0.1
@@ -61,24 +62,38 @@ class WorkerProcess:
         self._ended = False
         self._family: list[psutil.Process] = []
         self._timers: list[asyncio.TimerHandle] = []
-        self._page_path = directory / f"{name}.page"
-        self._capture_path = directory / f"{name}.out"
-        self._output_paths = self._capture_path, self._capture_path.with_suffix(STDERR_SUFFIX)
-        with contextlib.ExitStack() as ours:
-            self.page = ProgressPage(self._page_path, create=True)
-            self._lifeline = -1
-            ours.callback(self._clean)
-            with self._capture_path.open("xb") as capture:
-                started = process_start.take(capture)
-            self._popen, self._lifeline = started.popen, started.lifeline
-            ours.pop_all()
+        self._lifeline = -1
+        config = dict(config)
+        started = self._start(config, directory)
+        self._popen, self._lifeline = started.popen, started.lifeline
         self.start_watch = StartWatch(self.pid)
         threads = {} if pipe_threads is None else {"threads": pipe_threads}
         self._pipes = open_pipes(
             self._loop, started.to_worker, started.from_worker, self._arrived, self._end_seen, **threads
         )
-        config = {**config, "page": str(self._page_path), "capture": str(self._capture_path)}
         self._pipes.send(frame(msgspec.json.encode(config)))
+
+    def _start(self, config: dict[str, Any], directory: Path) -> process_start.StartedProcess:
+        """Create the files of the process, add them to its configuration, and start it."""
+        self._page_path = directory / f"{self.name}.page"
+        capture_path = directory / f"{self.name}.out"
+        self._output_paths = capture_path, capture_path.with_suffix(STDERR_SUFFIX)
+        config.update(page=str(self._page_path), capture=str(capture_path))
+        with contextlib.ExitStack() as ours:
+            self.page = ProgressPage(self._page_path, create=True)
+            ours.callback(self._clean)
+            with capture_path.open("xb") as capture:
+                started = process_start.take(capture)
+            ours.pop_all()
+        return started
+
+    def admits(self, message: FromWorker) -> bool:
+        """True if the pool should handle a message of this process."""
+        return True
+
+    def verdict(self) -> TaskFailure | None:
+        """The failure of its task, if it was ended for a limit that the pool does not enforce itself."""
+        return None
 
     @property
     def pid(self) -> int:
@@ -103,7 +118,7 @@ class WorkerProcess:
         data = b""
         for path in reversed(self._output_paths):  # the stack of a crash is at the end of the first file
             with contextlib.suppress(OSError), path.open("rb") as file:
-                file.seek(max(0, path.stat().st_size - _DETAIL_BYTES_MAX))
+                file.seek(max(0, path.stat().st_size - DETAIL_BYTES_MAX))
                 data += file.read()
         return data.decode("utf-8", "replace").strip()
 
@@ -140,9 +155,12 @@ class WorkerProcess:
             self._end_seen()
         elif not self._ended:
             with contextlib.suppress(OSError):
-                for path in self._output_paths:
-                    if path.stat().st_size > _CAPTURE_BYTES_MAX:
-                        os.truncate(path, _CAPTURE_BYTES_MAX // 16)
+                self._trim_output()
+
+    def _trim_output(self) -> None:
+        for path in self._output_paths:
+            if path.stat().st_size > CAPTURE_BYTES_MAX:
+                os.truncate(path, CAPTURE_BYTES_MAX // 16)
 
     def _arrived(self, data: bytes) -> None:
         try:
@@ -161,7 +179,7 @@ class WorkerProcess:
         """Its pipe is closed, so it is ending. Until it is reaped, its pid and group cannot belong to another
         process."""
         if self._popen.returncode is None:
-            process_trees.kill(self.pid, self._family)
+            self._kill_hard()
         self._reap()
 
     def _reap(self) -> None:
@@ -223,6 +241,7 @@ class WorkerSupervisor:
         self._on_frame = on_frame
         self._on_exit = on_exit
         self._pipe_threads = pipe_threads
+        self.make_process: Callable[..., WorkerProcess] = WorkerProcess
         self._names = itertools.count(1)
         self._trees = ProcessTrees()
 
@@ -235,7 +254,7 @@ class WorkerSupervisor:
         """Start a process in an empty slot. Raises OSError."""
         self._directory.restore()
         name = f"w{next(self._names)}"
-        self.workers[slot] = WorkerProcess(
+        self.workers[slot] = self.make_process(
             {**self._config, "segments_name": name},
             self._directory.path,
             name,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
@@ -20,7 +20,7 @@ from meshwit.codec import Buffer, Codec
 from meshwit.lang import program as ir
 from meshwit.model.ids import PeerId
 from meshwit.peer.exec.dedicated.pool_set import TaskPool
-from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
@@ -77,7 +77,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         wall: Unix time.
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may carry pickles, and so arbitrary code.
-        supply, make_pool: see `WorkerService`.
+        supply, pool_options, sandbox: see `WorkerService`.
         package_change: how these controllers' packages changed since loading; empty if unchanged.
     """
 
@@ -98,7 +98,8 @@ class JobDevice(msgspec.Struct, frozen=True):
     functions: Sequence[str] = ()
     allow_pickle: bool = False
     supply: ResourceSupply = NO_SUPPLY
-    make_pool: Callable[..., WorkerPool] | None = None
+    pool_options: Mapping[str, Any] | None = None
+    sandbox: Sandbox | None = None
     controllers: Mapping[str, str] | None = None
     package_change: Callable[[Sequence[str]], str] = lambda _: ""
     past: PastJobs | None = None

@@ -36,7 +36,9 @@ from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import outline_of
 from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
 from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.runtime_file import home_folder
 from meshwit.peer.engine import JobEngine, PeerSettings
+from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox
 from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 from meshwit.peer.jobs.job_peers import JobPeers
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
@@ -423,6 +425,11 @@ class JobRequests:
             await asyncio.to_thread(write_whole, self._file, data)
 
 
+def sandbox_of(options: UpOptions) -> Sandbox | None:
+    """The sandbox, if the owner has enabled it. Blocks on first use."""
+    return find_sandbox(home_folder(options.home), options.sandbox_limits) if options.sandbox else None
+
+
 def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> PeerSettings:
     """Settings of the engine for a peer of a mesh. It has no roots, since each job names its own."""
     return PeerSettings(
@@ -431,6 +438,7 @@ def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> 
         functions=options.functions or (),
         allow_pickle=options.allow_pickle,
         resources=dict(options.resources or {}),
+        sandbox=sandbox_of(options),
         journal=journal,
         script_processes=True,
     )

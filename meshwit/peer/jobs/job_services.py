@@ -73,7 +73,7 @@ class JobServices:
             device.me, device.pool, device.codec, device.registry, installed(device.owners), blobs.fetch, self.say,
             functions=device.functions, pickles=device.allow_pickle, bytes_of=blobs.view,
             package_change=device.package_change, is_own=mesh.is_own, policy=mesh.policy,
-            supply=device.supply, make_pool=device.make_pool,
+            supply=device.supply, pool_options=device.pool_options, sandbox=device.sandbox,
         )  # fmt: skip
         self.leader_service = types.leader(
             device.me, device.name, device.registry, device.codec, self.say, blobs.fetch, self.worker_service.lanes,

@@ -178,6 +178,7 @@ class Leader(abc.ABC):
         at = self.elapsed(now)
         for item, output in outputs.items():
             self._emit_output(step, peer, item, worker, output, now)
+        faults = self._screened(peer, numbers, values, faults)
         faults = {item: msgspec.structs.replace(fault, peer=fault.peer or name) for item, fault in faults.items()}
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_fallback_peer(step, peer, now)
@@ -263,6 +264,12 @@ class Leader(abc.ABC):
         return now - self._started
 
     # --- what jobs and streams do differently ------------------------------------------------------------------
+
+    def _screened(
+        self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]
+    ) -> dict[int, TaskFault]:
+        """The failures of a report, including the items whose values must not be accepted from this peer."""
+        return faults
 
     @abc.abstractmethod
     def _after(self, now: float) -> list[Effect]:

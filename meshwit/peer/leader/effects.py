@@ -45,6 +45,7 @@ class PrepareStep(msgspec.Struct, frozen=True):
     since: int = 0
     adopted: list[tuple[int, int]] = []
     programs: str = ""
+    plain_results: bool = False
 
 
 class SendToWorker(msgspec.Struct, frozen=True):

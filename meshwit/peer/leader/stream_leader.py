@@ -11,13 +11,13 @@ from __future__ import annotations
 import itertools
 import re
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
 
 from meshwit import events
-from meshwit.bench.allowed_functions import PICKLE, with_any_function
+from meshwit.bench.allowed_functions import PICKLE, PLAIN, SANDBOX, with_any_function
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
@@ -42,7 +42,7 @@ STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1
 REPORT_INTERVAL_S: Final = 0.1
 FOREIGN: Final = (
     "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
-    "--allow-pickle` on both devices lets it run any code"
+    "--sandbox` there, or `meshwit up --allow-pickle` on both devices, lets it run your code"
 )
 """Explains why another user's device gets no pickled calls, and what the owners can do."""
 EXCLUDED_SHOWN_MAX: Final = 3
@@ -64,7 +64,8 @@ class StreamLeader(Leader):
         estimates: estimates item sizes.
         for_program: a local Python caller runs its own functions. This device and its owner's other devices run
             any function if they meet the caller's requirements. Results are pickles, which can run arbitrary code
-            in the caller, so other users' devices get such calls only if this one accepts pickles from all members.
+            in the caller, so other users' devices get such calls only if this one accepts pickles from all members,
+            or if they have a sandbox: those return plain values.
     """
 
     def __init__(
@@ -87,6 +88,9 @@ class StreamLeader(Leader):
         workers = list(workers)
         self._gets_pickles = for_program and PICKLE in self._requires
         self._takes_all = any(worker.home and PICKLE in (worker.capabilities or ()) for worker in workers)
+        self._home_name = peer  # direct calls select this device by name, which a stranger could claim
+        self._untrusted: set[PeerId] = set()
+        """Peers whose pickles must not reach the caller, even after they have left."""
         super().__init__(workers=[self._admitted(worker) for worker in workers], peer=peer, owners=owners)
         name = self._activities[0].name if self._activities else ""
         self.program = ir.Program({}, [], "", name, offer)
@@ -163,7 +167,7 @@ class StreamLeader(Leader):
 
     def worker_joined(self, worker: WorkerPeer, now: float) -> list[Effect]:
         """Add a worker, or update what it can do."""
-        if worker.id in self._step.workers and not self._trusts(worker):
+        if worker.id in self._step.workers and not self._trusts(worker) and worker.id not in self._untrusted:
             self._dispatcher.left(worker.id, now)  # it had the same owner until now
         return super().worker_joined(self._admitted(worker), now)
 
@@ -211,18 +215,35 @@ class StreamLeader(Leader):
     def _permissions(self, worker: WorkerPeer) -> frozenset[Permission]:
         return permissions_of(is_self=worker.home, same_owner=worker.own, pickles_allowed=self._takes_all)
 
+    def _screened(
+        self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]
+    ) -> dict[int, TaskFault]:
+        if peer not in self._untrusted:
+            return faults
+        screened = {number: msgspec.structs.replace(fault, pickled=b"") for number, fault in faults.items()}
+        for number, value in zip(numbers, values, strict=False):
+            if not (type(value) is tuple and len(value) == 2 and type(value[0]) is str and value[0] == PLAIN):
+                screened.setdefault(number, TaskFault("unencodable", "sent a result that is not a plain value"))
+        return screened
+
     def _given(self, step: int, peer: PeerId) -> StepRun | None:
         worker = self._dispatcher.workers.get(peer)
-        return super()._given(step, peer) if worker is None or self._trusts(worker) else None
+        return super()._given(step, peer) if worker is None or worker.plain_results or self._trusts(worker) else None
 
     def _admitted(self, worker: WorkerPeer) -> WorkerPeer:
         """The worker, with the capabilities it offers a caller of the same owner."""
+        is_trusted = self._trusts(worker)
+        (self._untrusted.discard if is_trusted else self._untrusted.add)(worker.id)
         if not self._for_program or worker.capabilities is None:
             return worker
         capabilities = dict(worker.capabilities)
         if Permission.RUN_ANY_CODE in self._permissions(worker):
             capabilities = with_any_function(worker.capabilities, self._requires)
-        elif not self._trusts(worker):
+        elif SANDBOX in capabilities and capabilities.get("peer") != self._home_name:
+            return msgspec.structs.replace(
+                worker, capabilities=capabilities | {PICKLE: True}, plain_results=not is_trusted
+            )
+        elif not is_trusted:
             capabilities = {name: value for name, value in worker.capabilities.items() if name != PICKLE}
         return msgspec.structs.replace(worker, capabilities=capabilities)
 
@@ -232,10 +253,10 @@ class StreamLeader(Leader):
         if _NAMES_PEER.search(self._requires):
             return  # the caller excluded them
         others = [worker for worker in self._dispatcher.workers.values() if not worker.home]
-        own = {worker.name for worker in others if worker.own}
+        own = {worker.name for worker in others if worker.own or SANDBOX in (worker.capabilities or ())}
         peers = {name: reason for name, reason in self._step.left_out.items() if name in own}
         if self._gets_pickles and not own:
-            foreign = [worker.name for worker in others if not self._trusts(worker)]
+            foreign = [worker.name for worker in others if not (self._trusts(worker) or worker.plain_results)]
             peers = dict.fromkeys(foreign[:EXCLUDED_SHOWN_MAX], FOREIGN)
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))

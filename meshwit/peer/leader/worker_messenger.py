@@ -148,7 +148,8 @@ class WorkerMessenger:
             path=effect.path, epoch=job.epoch, rank=job.rank, since=effect.since, adopted=effect.adopted,
             software=encoded.software, calling=calling,
             cores=settings.resources.cores, memory_bytes=settings.resources.memory_bytes,
-            resources=settings.resources, programs=effect.programs, failed_before=effect.path in job.failed_before,
+            resources=settings.resources, programs=effect.programs, plain_results=effect.plain_results,
+            failed_before=effect.path in job.failed_before,
             start=job.run_start if own else None, ticket=job.ticket,
         )  # fmt: skip
         if not own and not encoded.stored:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE
+from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE, SANDBOX
 from meshwit.model.ids import PeerId
 from meshwit.peer.sched.rate_model import RatePrior
 
@@ -34,6 +34,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     speed_at: Callable[[str], RatePrior] = lambda _activity: UNKNOWN_SPEED
     home: bool = False
     own: bool = False
+    plain_results: bool = False
+    """It must return the results of Python calls without pickle."""
 
     @property
     def takes_files(self) -> bool:
@@ -46,4 +48,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
         if self.capabilities is None:
             return None
         mine = self.own or self.home
-        return {**self.capabilities, "mine": mine, RUNS_CODE: mine or PICKLE in self.capabilities}
+        return {
+            **self.capabilities,
+            "mine": mine,
+            RUNS_CODE: mine or PICKLE in self.capabilities or SANDBOX in self.capabilities,
+        }

@@ -19,6 +19,7 @@ from meshwit.peer.mesh.profile import ForgottenProfile, decode
 from meshwit.peer.trust.certificates import clean_name
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import read_private, write_private
+from meshwit.system.sandbox.policy import SandboxLimits
 
 FILE: Final = "peer.json"
 DEVICE_FILE: Final = "device"
@@ -36,6 +37,7 @@ class SavedState(msgspec.Struct, frozen=True):
         properties: owner-defined capabilities.
         functions: packages whose functions members may call.
         resources: amounts that the owner has declared.
+        sandbox, sandbox_limits: see `UpOptions`.
         freed_name: name of a removed member, which this peer now uses without a numeric suffix.
         rests_until: end of `meshwit rest`, in seconds since 1970.
         when: when it works for others.
@@ -50,6 +52,8 @@ class SavedState(msgspec.Struct, frozen=True):
     rests_until: float = 0.0
     when: When = "always"
     resources: dict[str, int] = {}
+    sandbox: bool = False
+    sandbox_limits: SandboxLimits | None = None
 
     def completed(self, options: UpOptions) -> UpOptions:
         """Fill unset startup options from the saved ones."""
@@ -60,6 +64,8 @@ class SavedState(msgspec.Struct, frozen=True):
             properties=self.properties if options.properties is None else options.properties,
             functions=self.functions if options.functions is None else options.functions,
             resources=self.resources if options.resources is None else options.resources,
+            sandbox=self.sandbox if options.sandbox is None else options.sandbox,
+            sandbox_limits=options.sandbox_limits or self.sandbox_limits,
             when=options.when or self.when,
         )
 

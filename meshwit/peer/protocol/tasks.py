@@ -84,6 +84,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
         start: the job's `RunStart`, only for a peer's own jobs.
         resources: the GPUs and named resources per task.
         programs: conditions on installed programs, which the worker checks.
+        plain_results: the leader accepts no pickles from this worker.
     """
 
     step: int
@@ -115,6 +116,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     programs: str = ""
     ticket: JobTicket | None = None
     """Whose job it is; None from older releases."""
+    plain_results: bool = False
 
     @property
     def needed(self) -> list[BlobRef]:

@@ -50,7 +50,7 @@ class RunningBatch:
     Attributes:
         number: the leader's number of the batch.
         begun: a worker process has it.
-        settled: items of which nothing more will come; noted for replicated steps only.
+        settled: items of which nothing more will come; noted for replicated and counted steps only.
         wanted: False if a new leader adopted the step without this batch.
     """
 
@@ -85,6 +85,8 @@ class HostedStep:
         scarce: the kinds of resources that it takes besides cores and memory.
         capacity: the most tasks for which the device has those.
         is_counted: its batches never queue in the pool, since they hold resources or start processes of their own.
+        is_privileged: it was prepared with the rights of this device's owner, which another leader must not inherit.
+        runs_code: see `TaskProgram`.
         sent: count of results that were numbered since then.
     """
 
@@ -95,6 +97,7 @@ class HostedStep:
         "exclusive",
         "granted",
         "is_counted",
+        "is_privileged",
         "leader",
         "missing",
         "number",
@@ -103,6 +106,7 @@ class HostedStep:
         "orphaned_at",
         "queue",
         "running",
+        "runs_code",
         "scarce",
         "sent",
     )  # fmt: skip
@@ -114,7 +118,7 @@ class HostedStep:
         self.running: dict[int, RunningBatch] = {}
         self.missing = False
         self.capacity = TASKS_UNLIMITED
-        self.is_counted = False
+        self.is_counted = self.is_privileged = self.runs_code = False
         self.led_by(leader, opened, number, now)
 
     def led_by(self, leader: PeerId, opened: OpenStep, opening: int, now: float) -> None:

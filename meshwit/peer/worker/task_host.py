@@ -188,7 +188,11 @@ class TaskHost:
 
     def disown(self, leader: PeerId, reason: str, now: float) -> list[Effect]:
         """End a leader's steps that may run any function, since it no longer has the same owner."""
-        found = [step for (by, _), step in self._steps.items() if by == leader and step.opened.any_function]
+        found = [
+            step
+            for (by, _), step in self._steps.items()
+            if by == leader and (step.opened.any_function or step.runs_code)
+        ]
         return [effect for step in found for effect in self.refuse(step.number, reason, now)]
 
     def took_over(self, job: str, term: Term, now: float) -> list[Effect]:
@@ -285,6 +289,7 @@ class TaskHost:
     def _adopt(self, step: HostedStep, leader: PeerId, opened: OpenStep, buffers: Sequence[Buffer], now: float) -> None:
         """Continue an orphan under the new leader, with only the batches it adopts."""
         changed = (step.leader == self.me) != (leader == self.me) or step.opened.any_function
+        changed |= step.is_privileged and step.leader != leader
         needed = opened.needed if changed else [*dict.fromkeys((*step.opened.needed, *opened.needed))]
         unwanted = keep_adopted(step, opened)
         step.led_by(leader, opened, next(self._numbers), now)
@@ -354,6 +359,12 @@ class TaskHost:
             self.slot_grants.resting = resting
             self._share(now)
         return self._take_effects()
+
+    def interrupt(self, step: HostedStep, unfinished: Sequence[int], now: float) -> list[Effect]:
+        """Return a step's waiting items, and the `unfinished` ones of its killed batches, to its leader."""
+        items = [*unfinished, *(item for each in step.queue for item in each.batch.items.numbers)]
+        step.queue.clear()
+        return self.recalled(step.number, items, now) if items else []
 
     def limit(self, slots: int, now: float) -> list[Effect]:
         """Limit the number of concurrent tasks."""
@@ -523,12 +534,12 @@ class PoolBatches:
         if step is None or not step.running[number].wanted:
             return []
         sent = 0
-        if step.replicated:
+        if step.replicated or step.is_counted:
             step.running[number].settled.update(results.items.numbers)
-            if not results.failures:
-                sent = step.sent = step.sent + 1
-                heard_by = step.term if step.orphaned_at is None else None
-                self._retained.add(step.key, (step.opening, sent), results, buffers, heard_by, step.origin)
+        if step.replicated and not results.failures:
+            sent = step.sent = step.sent + 1
+            heard_by = step.term if step.orphaned_at is None else None
+            self._retained.add(step.key, (step.opening, sent), results, buffers, heard_by, step.origin)
         if step.orphaned_at is not None:
             return []
         message = msgspec.structs.replace(results, step=step.opened.step, number=sent)

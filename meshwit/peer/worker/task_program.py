@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE
 from meshwit.codec import Buffer, Codec
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.policy.permissions import Permission, permissions_of
@@ -33,12 +34,16 @@ class TaskProgram(msgspec.Struct, frozen=True):
     Attributes:
         tenant: the Python caller whose worker processes run it (see `exec.pool_dispatch`); may be empty.
         tasks_max: task limit per process; 0 for none.
+        is_sandboxed: its leader may run code here only in a sandbox.
+        runs_code: its tasks run whatever its leader chooses.
     """
 
     fields: dict[str, Any]
     activity: str
     tenant: str = ""
     tasks_max: int = 0
+    is_sandboxed: bool = False
+    runs_code: bool = False
 
 
 class TaskPrograms:
@@ -51,6 +56,7 @@ class TaskPrograms:
         pickles: tasks may bring pickles, which can run any code.
         bytes_of: bytes of a blob that is here. Raises OSError.
         package_change: how the packages of these controllers changed since they were loaded; empty if they did not.
+        has_sandbox: other people's code runs in the sandbox, and never outside it.
     """
 
     def __init__(
@@ -62,12 +68,15 @@ class TaskPrograms:
         pickles: bool,
         bytes_of: Callable[[str], Buffer],
         package_change: Callable[[Sequence[str]], str] = lambda _: "",
+        *,
+        has_sandbox: bool = False,
     ) -> None:
         self._codec = codec
         self._registry = registry
         self._software = software
         self._functions = list(functions)
-        self._pickles = pickles
+        self._pickles = pickles and not has_sandbox
+        self._has_sandbox = has_sandbox
         self._bytes_of = bytes_of
         self._package_change = package_change
         self._caller_environment: dict[str, CallerEnvironment] = {}
@@ -108,7 +117,7 @@ class TaskPrograms:
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
         granted = permissions_of(is_self=own, same_owner=same_person)
-        controllers, activity = self._controllers(sent.get("task"), granted)
+        controllers, activity, runs_code = self._controllers(sent.get("task"), granted)
         if reason := self._package_change(controllers):
             raise StepRefusedError(reason)
         fields = {
@@ -118,17 +127,22 @@ class TaskPrograms:
             "cores": max(0, opened.cores),
             **self._rights(opened, granted),
         }
+        is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
+        if is_sandboxed:
+            fields.update(pickles=True, functions=None)
+        if opened.plain_results:
+            fields["plain_results"] = True
         calling = opened.calling
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
             fields["calling"] = msgspec.structs.asdict(
                 calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )
-            return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
+            return TaskProgram(fields, activity, calling.tenant, calling.tasks_max, is_sandboxed, runs_code)
         if own and opened.job in self._caller_environment:
             surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
-        return TaskProgram(fields, activity)
+        return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code)
 
     def _rights(self, opened: OpenStep, granted: frozenset[Permission]) -> dict[str, Any]:
         """The arguments of the tasks' `Context`. Only a Python caller uses its owner's right to call any function."""
@@ -146,8 +160,8 @@ class TaskPrograms:
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
-    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str]:
-        """Controllers of the activities and types that a packed task names, and the outermost activity."""
+    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str, bool]:
+        """The controllers that a packed task needs, its outermost activity, and whether it runs its caller's code."""
         offer, owners = self._registry.offer, self._registry.owners
         controllers = {owners["type Int"]: None}
         is_wrapped = False
@@ -178,7 +192,8 @@ class TaskPrograms:
             owner = owners.get(f"type {kind}") or owners.get(f"type {kind.removesuffix('Collection')}")
             if owner is not None:
                 controllers[owner] = None
-        return list(controllers), next(iter(jobs), calls[0][0] if calls else "")
+        runs_code = any(each in offer.activities[name].requires for name, _ in calls for each in (PICKLE, RUNS_CODE))
+        return list(controllers), next(iter(jobs), calls[0][0] if calls else ""), runs_code
 
     def _all_buffers(self, opened: OpenStep, buffers: Sequence[Buffer]) -> list[Buffer]:
         """All buffers of a step, with shared ones read in place. Raises StepRefusedError and OSError."""

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import array
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, assert_never
+
+import msgspec
 
 from meshwit.bench.resources import (
     NO_SUPPLY,
     ResourceSupply,
 )
+from meshwit.bench.sizes import rough_size
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.model.activity_warnings import as_output
@@ -19,6 +23,8 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, TaskBatch
 from meshwit.peer.exec.dedicated.pool_set import PoolSet, TaskPool
+from meshwit.peer.exec.dedicated.sandbox import Sandbox
+from meshwit.peer.exec.dedicated.sandbox_pool import SandboxPool
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.replication import Term
@@ -45,14 +51,17 @@ from meshwit.peer.worker.early_outputs import EarlyOutputs
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
-from meshwit.plugins.programs.versions import run_unconfined, unmet_programs
+from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
+from meshwit.system.sandbox.policy import search_path
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
 BEGUN_AFTER_S = 0.002
 """Delay before reporting that a batch started. A short batch's results arrive first and make the report unnecessary."""
+SANDBOX_MEMORY_SHARE = 0.75
+"""The part of the memory for tasks that is divided among sandboxes, by their cores; the rest stays with the owner."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
 
@@ -72,7 +81,8 @@ class WorkerService:
         bytes_of: reads a local blob. Raises OSError.
         package_change: how these controllers' packages changed since loading; empty if unchanged.
         supply: GPUs and named resources.
-        make_pool: makes a pool of one process, for a step that cannot share `pool`.
+        pool_options: the arguments of `WorkerPool`, for steps that cannot share `pool`.
+        sandbox: for other people's code; None to refuse it, or with `pickles` to run it unconfined.
         is_own: true for same-owner devices, whose steps may run any function and pickle.
     """
 
@@ -93,7 +103,8 @@ class WorkerService:
         is_own: Callable[[PeerId], bool] = lambda _: False,
         policy: JobPolicy | None = None,
         supply: ResourceSupply = NO_SUPPLY,
-        make_pool: Callable[..., WorkerPool] | None = None,
+        pool_options: Mapping[str, Any] | None = None,
+        sandbox: Sandbox | None = None,
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
         self._policy = self.host.slot_grants.policy = policy or JobPolicy()
@@ -101,8 +112,12 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
-        self._make_pool = make_pool
-        self.programs = TaskPrograms(codec, registry, software, functions, pickles, bytes_of, package_change)
+        self._pool_options = pool_options or {}
+        self._sandbox = sandbox
+        self._sandboxed: set[int] = set()
+        self.programs = TaskPrograms(
+            codec, registry, software, functions, pickles, bytes_of, package_change, has_sandbox=sandbox is not None
+        )
         self._early = EarlyOutputs(partial(self.pools.lanes, str), self.pools.printed_by)
         self._fetch = fetch
         self._send = send
@@ -193,8 +208,18 @@ class WorkerService:
     # --- this device -------------------------------------------------------------------------------------------
 
     def rest(self, resting: bool) -> None:
-        """Stop working for other peers, or start again."""
+        """Stop working for other peers, or start again. Sandboxed tasks have no side effects, so they end at once."""
         self._perform(self.host.rest(resting, self._loop.time()))
+        for step in filter(None, map(self.host.hosted, list(self._sandboxed) if resting else ())):
+            if step.orphaned_at is not None:
+                self._refuse(step.number, "rests")
+                continue
+            unfinished = [item for batch in step.running.values() for item in batch.unsettled()]
+            for number in (*step.before, step.number):
+                self.pools.interrupt(number)
+            for number in list(step.running):
+                self._count_ended(number, 0, over=True)
+            self._perform(self.host.interrupt(step, unfinished, self._loop.time()))
         self.feed()
 
     def limit(self, slots: int) -> int:
@@ -245,8 +270,12 @@ class WorkerService:
                 case do.SendToLeader(leader=leader, message=message, buffers=buffers):
                     self._send(leader, message, buffers)
                 case do.PreparePoolStep(number=number, opened=opened):
+                    if (step := self.host.hosted(number)) is not None:
+                        step.is_privileged = self._is_own(effect.leader)
                     if opened.shared:
                         self._unprepared[number] = effect
+                        if self._sandbox is not None and not self._runs_code(effect.leader, opened):
+                            self._count_exactly(number)  # it may turn out to need the sandbox
                     else:
                         self._prepare(effect)
                 case do.SubmitBatch():
@@ -280,10 +309,24 @@ class WorkerService:
         self.feed()
 
     async def _unmet_programs(self, step: HostedStep) -> str:
-        own, same_person = self._relation(step.leader, step.opened)
+        if reason := self._refusal(step.leader, step.opened):
+            return reason
+        own, _ = self._relation(step.leader, step.opened)
         path = self.programs.search_path(step.opened) if own else None
-        may_run = self.programs.runs_code(own=own, same_person=same_person)
-        return await asyncio.to_thread(unmet_programs, step.opened.programs, path, run_unconfined if may_run else None)
+        run: RunCommand | None = None
+        if self._runs_code(step.leader, step.opened):
+            run = run_unconfined
+        elif self._sandbox is not None and self._sandbox.tier:
+            path, run = search_path(self._sandbox.readable), self._sandbox.run
+        return await asyncio.to_thread(unmet_programs, step.opened.programs, path, run)
+
+    def _runs_code(self, leader: PeerId, opened: OpenStep) -> bool:
+        own, same_person = self._relation(leader, opened)
+        return self.programs.runs_code(own=own, same_person=same_person)
+
+    def _count_exactly(self, number: int) -> None:
+        if (step := self.host.hosted(number)) is not None:
+            step.is_counted = True
 
     # --- steps in the pool -------------------------------------------------------------------------------------
 
@@ -295,25 +338,54 @@ class WorkerService:
                 raise StepRefusedError(reason)
             program = self.programs.make(opened, effect.buffers, own=own, same_person=same_person)
             self._activities[effect.number] = program.activity
+            if (step := self.host.hosted(effect.number)) is not None:
+                step.runs_code = program.runs_code
+            timeout_s, tenant = opened.timeout_s, program.tenant
+            make_pool: Callable[[], WorkerPool] | None
+            make_pool = partial(WorkerPool, 1, **self._pool_options) if opened.resources.gpu_count else None
+            if program.is_sandboxed:
+                sandbox = self._sandbox_for(opened)
+                make_pool = partial(SandboxPool, sandbox, opened.needed, **self._pool_options)
+                timeout_s, tenant = sandbox.limits.time_s, "sandbox"  # a tenant's idle process is killed, not asked
+                self._sandboxed.add(effect.number)
+                self._count_exactly(effect.number)
             self.pools.prepare(
                 effect.number,
                 program.fields,
-                self._make_pool if opened.resources.gpu_count else None,
-                timeout_s=opened.timeout_s,
+                make_pool,
+                timeout_s=timeout_s,
                 memory_max_bytes=opened.memory_max_bytes,
                 once=opened.once,
-                tenant=program.tenant,
+                tenant=tenant,
                 tasks_max=program.tasks_max,
                 on_death=partial(self._process_died, effect.number),
             )
         except (StepRefusedError, CodecError, OSError) as reason:
             self._loop.call_soon(self._refuse, effect.number, str(reason))
 
+    def _sandbox_for(self, opened: OpenStep) -> Sandbox:
+        """The sandbox with the limits for one task of a step. Raises StepRefusedError."""
+        sandbox, shared = self._sandbox, self.pools.shared
+        assert sandbox is not None
+        if not sandbox.tier:
+            raise StepRefusedError("has no working sandbox: `meshwit doctor` there says why")
+        if opened.resources.gpu_count:
+            raise StepRefusedError("runs other people's code in a sandbox, which has no GPU")
+        share = int(SANDBOX_MEMORY_SHARE * shared.memory_max_bytes) * max(1, opened.cores) // shared.size
+        memory_bytes = sandbox.limits.memory_bytes or max(share, opened.memory_bytes)
+        if opened.memory_bytes > memory_bytes:
+            allowed, needed = rough_size(memory_bytes), rough_size(opened.memory_bytes)
+            raise StepRefusedError(f"allows {allowed} of memory in a sandbox, a task needs {needed}")
+        time_s = min(sandbox.limits.time_s, opened.timeout_s or math.inf)  # in this order, NaN loses
+        limits = msgspec.structs.replace(sandbox.limits, memory_bytes=memory_bytes, time_s=time_s)
+        return msgspec.structs.replace(sandbox, limits=limits)
+
     def _refuse(self, number: int, reason: str) -> None:
         self._perform(self.host.refuse(number, reason, self._loop.time()))
 
     def _end_step(self, number: int, *, cancel: bool) -> None:
         self._activities.pop(number, None)
+        self._sandboxed.discard(number)
         for batch in [batch for batch, step in self._step_of.items() if step == number]:
             self._forget(batch)  # the pool reports nothing more of it
         if self._unprepared.pop(number, None) is not None:

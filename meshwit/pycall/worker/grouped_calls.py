@@ -52,6 +52,10 @@ class GroupOutcome(NamedTuple):
     seconds: float
     failure: tuple[Any, ...] | None
 
+    def as_plain_result(self) -> list[Any]:
+        """The seconds, followed by the values without pickles."""
+        return [self.seconds, *(loaded(*each) if type(each) is tuple else each for each in self.values)]
+
 
 def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
     """Run calls until one fails or time runs out.

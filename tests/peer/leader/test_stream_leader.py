@@ -321,3 +321,32 @@ def test_batches_of_large_items_are_short(size, most):
     leader = StreamLeader(task, OFFER, StepSettings(), workers=workers, numbers=itertools.count(1), estimates=estimates)
     effects = leader.start(0.0) + leader.append([bytes(size)] * 1000, 0.0)
     assert max(len(each.numbers) for each in effects if isinstance(each, Assign)) == most
+
+
+def sized(name: str, gib: int) -> WorkerPeer:
+    return peer(name, capabilities={"memory": gib * GIB})
+
+
+@pytest.mark.parametrize("for_program", [False, True])
+def test_a_task_killed_for_memory_moves_to_a_device_with_more(for_program):
+    led = Led(sized("here", 8), for_program=for_program)
+    led.appends(21)
+    for each in (sized("small", 4), sized("same", 8), sized("large", 64)):
+        led.hears(led.leader.worker_joined(each, 0.0))
+    led.held["here"].clear()
+    led.hears(led.leader.results(1, PeerId("here"), [0], [None], [0.0], {0: TaskFault("memory", "")}, {}, 0, 0.0))
+    assert [name for name, held in led.held.items() if held] == ["large"]
+    led.runs("large")
+    assert led.outcomes == {0: 42}
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+@pytest.mark.parametrize("faults", [{}, {0: TaskFault("raised", "no", pickled=b"N.")}])
+def test_attack_pickles_of_a_sandboxed_device_never_reach_the_caller(faults, has_left):
+    other = peer("other", capabilities={"sandbox": "landlock"})
+    led = Led(other, for_program=True, requires="python.pickle")
+    led.appends(1)
+    if has_left:
+        led.hears(led.leader.worker_left(other.id, 0.0))
+    led.hears(led.leader.results(1, other.id, [0], [(True, b"N.", [])], [0.0], faults, {}, 0, 0.0))
+    assert isinstance(led.outcomes[0], TaskFault) and not led.outcomes[0].pickled

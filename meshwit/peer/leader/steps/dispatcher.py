@@ -344,7 +344,7 @@ class Dispatcher:
         self._effects.append(
             PrepareStep(
                 peer, step.number, step.task, step.captured, step.settings, step.path, step.since, adopted,
-                programs=str(programs or ""),
+                programs=str(programs or ""), plain_results=worker is not None and worker.plain_results,
             )
         )  # fmt: skip
 

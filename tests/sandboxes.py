@@ -1,0 +1,20 @@
+"""Finds sandbox tiers for tests. `MESHWIT_TEST_SANDBOX=required` fails instead of skipping where one is missing."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox
+from meshwit.system.sandbox.policy import SandboxLimits
+
+
+def sandbox_of(tier: str, limits: SandboxLimits | None = None) -> Sandbox:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("MESHWIT_SANDBOX", tier)
+        found = find_sandbox(Path.home(), limits)
+    if not found.tier:
+        (pytest.fail if os.environ.get("MESHWIT_TEST_SANDBOX") == "required" else pytest.skip)(found.problem)
+    return found
