@@ -22,6 +22,8 @@ import msgspec
 import psutil
 import pytest
 
+from meshwit.codec import Codec, CodecError
+from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox, start_sandboxed
 from meshwit.system.sandbox.policy import Exceeded, SandboxLimits, SandboxPolicy
 from meshwit.system.sandbox.tiers import seatbelt_prefix
@@ -265,3 +267,12 @@ def test_paths_stay_out_of_the_macos_profile():
     )
     profile = words[words.index("-p") + 1]
     assert "allow default" not in profile and profile.count("(") == profile.count(")")
+
+
+def test_attack_a_blob_handle_names_no_path(tmp_path):
+    (tmp_path / "key").write_text("secret")
+    store = BlobStore(tmp_path / "blobs")
+    codec, handle = Codec([store.wire_type()]), store.bind("..key", 6, "text/plain")
+    assert handle.read() == b"secret"
+    with pytest.raises(CodecError, match="hash"):
+        codec.decode(*codec.encode(handle))

@@ -210,7 +210,9 @@ class WorkerService:
     def rest(self, resting: bool) -> None:
         """Stop working for other peers, or start again. Sandboxed tasks have no side effects, so they end at once."""
         self._perform(self.host.rest(resting, self._loop.time()))
-        for step in filter(None, map(self.host.hosted, list(self._sandboxed) if resting else ())):
+        for step in filter(None, map(self.host.hosted, list(self._sandboxed))):
+            if not self.host.slot_grants.rests_for(step):
+                continue
             if step.orphaned_at is not None:
                 self._refuse(step.number, "rests")
                 continue
