@@ -76,7 +76,7 @@ PEER_FLOORS = {
     "replication": "leader protocol system trust",
     "remote_jobs": "control leader protocol",
     "bulletin": "control trust wire",
-    "mesh": "control policy rates system trust wire",
+    "mesh": "control exec policy rates system trust wire",
 }
 """The packages of a peer, each with those that it may import: leader and worker meet in the protocol and nowhere else.
 The modules beside them put a peer together, and may import all."""

@@ -39,7 +39,7 @@ def doctor(
     home: Home = None,
 ) -> None:
     """Find out why devices do not see each other: multicast, firewall, interfaces, clocks, versions."""
-    client, tier = None, ""
+    client = None
     with errors_reported(as_json):
         running, silent = find_all(home)
         if running:
@@ -48,14 +48,13 @@ def doctor(
                 f"asking {shown(found.mesh.me.name)}, the peer of this device; this takes a few seconds",
                 file=sys.stderr,
             )
-            client, tier = found.client, str(found.mesh.me.capabilities.get("sandbox", ""))
+            client = found.client
             findings = client.doctor()
         else:
             print("no peer answers here; checking without one takes a few seconds", file=sys.stderr)
             diagnose = importlib.import_module("meshwit.peer.mesh.network_checks").diagnose
             findings = asyncio.run(diagnose(home_folder(home), None))
             findings += [Finding(state="fail", what=one.reason, do=f"end its process: {one.pid}") for one in silent]
-    findings.append(sandbox_finding(home_folder(home), tier))
     if as_json:
         print(msgspec.json.encode({"findings": findings}).decode())
     else:
@@ -65,19 +64,6 @@ def doctor(
             pack(bundle, list(bug_report.parts_of(home, client, findings)), yes)
     if any(finding.state == "fail" for finding in findings):
         raise click.exceptions.Exit(ExitCode.FAILED)
-
-
-def sandbox_finding(home: Path, tier: str) -> Finding:
-    """Report the `tier` in which the running peer confines other people's code, or the one that it could use."""
-    if tier:
-        return Finding(state="ok", what=f"other people's code runs in a sandbox: {tier}")
-    found = importlib.import_module("meshwit.peer.exec.dedicated.sandbox").find_sandbox(home)
-    what = (
-        f"the sandbox is off; `meshwit up --sandbox` would use {found.tier}"
-        if found.tier
-        else "no sandbox is available"
-    )
-    return Finding(state="ok", what=what, why=found.problem)
 
 
 def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:

@@ -16,8 +16,10 @@ from pathlib import Path
 from typing import Final
 
 import meshwit
+from meshwit.bench.allowed_functions import SANDBOX
 from meshwit.model.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
+from meshwit.peer.exec.dedicated.sandbox import find_sandbox
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
 from meshwit.peer.mesh.diagnosis import DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.lan.discovery import Discovery
@@ -52,7 +54,22 @@ async def diagnose(
         peers: its members, for their versions and notes.
         instance: the name under which it is announced.
     """
-    return diagnose_network(await observe(home, mesh, peers, instance))
+    observed, sandbox = await asyncio.gather(
+        observe(home, mesh, peers, instance), asyncio.to_thread(_sandbox_finding, home or default_folder(), mesh)
+    )
+    return [*diagnose_network(observed), sandbox]
+
+
+def _sandbox_finding(home: Path, mesh: MeshView | None) -> Finding:
+    """The tier in which the running peer confines other people's code, or the one that it could use."""
+    found = find_sandbox(home)
+    if mesh is not None and SANDBOX in mesh.me.capabilities:
+        what = f"other people's code runs in a sandbox: {mesh.me.capabilities[SANDBOX]}"
+    elif found.tier:
+        what = f"the sandbox is off; `meshwit up --sandbox` would use {found.tier}"
+    else:
+        what = "no sandbox is available for other people's code"
+    return Finding(state="ok", what=what, why=found.problem)
 
 
 async def observe(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from meshwit.bench.cores import ALL_CORES
+from meshwit.bench.resources import Resources
 from meshwit.lang import program as ir
 from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
@@ -57,7 +58,8 @@ def test_a_step_ends_with_its_last_item():
 
 
 def test_of_tasks_that_take_all_cores_a_peer_runs_one():
-    assert step(cores=ALL_CORES).slots_of(8) == 1 and step(cores=2).slots_of(8) == 8
+    assert step(resources=Resources(ALL_CORES)).slots_of(8) == 1
+    assert step(resources=Resources(2)).slots_of(8) == 8
 
 
 def test_a_step_that_is_released_holds_no_value():

@@ -350,3 +350,11 @@ def test_attack_pickles_of_a_sandboxed_device_never_reach_the_caller(faults, has
         led.hears(led.leader.worker_left(other.id, 0.0))
     led.hears(led.leader.results(1, other.id, [0], [(True, b"N.", [])], [0.0], faults, {}, 0, 0.0))
     assert isinstance(led.outcomes[0], TaskFault) and not led.outcomes[0].pickled
+
+
+def test_an_item_that_must_run_once_survives_a_refusal():
+    led = Led(peer("other"), activity="Lab.Send")
+    led.appends(1)
+    led.hears(led.leader.worker_joined(peer("here"), 0.0))
+    led.hears(led.leader.refused(1, PeerId("other"), "lacks program.mail", 0.0))
+    assert not led.outcomes and led.held["here"] == {0: 1}
