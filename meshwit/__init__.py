@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import importlib
 import sys
-from typing import TYPE_CHECKING, Any
 
 from meshwit.moved_modules import ReleasedNameFinder
 from meshwit.version import __version__ as __version__
 
+TYPE_CHECKING = False  # importing `typing` would double the start time of `meshwit-cc`
 if TYPE_CHECKING:
+    from typing import Any
+
     from meshwit import aio, control
+    from meshwit.client.each.python_api import each
     from meshwit.client.executor.executor import Executor, map
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
@@ -47,6 +50,7 @@ _HOMES = {
     "Session": "meshwit.client.session",
     "attach": "meshwit.client.mesh",
     "compile": "meshwit.client.session",
+    "each": "meshwit.client.each.python_api",
     "jobs": "meshwit.client.mesh",
     "peers": "meshwit.client.mesh",
     "run": "meshwit.client.session",
@@ -73,6 +77,7 @@ __all__ = [
     "attach",
     "compile",
     "control",
+    "each",
     "jobs",
     "map",
     "peers",

@@ -11,9 +11,8 @@ import importlib
 import sys
 from importlib.machinery import ModuleSpec
 from types import FunctionType, ModuleType
-from typing import Final
 
-MOVED: Final = {
+MOVED = {
     "meshwit.peer.exec.foreign_files": "meshwit.pycall.worker.file_guard",
     "meshwit.peer.exec.grouped_calls": "meshwit.pycall.worker.grouped_calls",
     "meshwit.peer.exec.program_settings": "meshwit.pycall.worker.program_settings",

@@ -21,6 +21,7 @@ FINDS_PROGRAMS: Final = "programs"
 """Capability of a device that looks programs up on request."""
 _OURS: Final = frozenset({
     "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "sandbox", "runs_code", "blender",
+    "home",
 })  # fmt: skip
 
 

@@ -36,6 +36,7 @@ garbage longer."""
 COMMANDS = {
     "dashboard": "Open the dashboard to watch and manage devices and jobs.",
     "run": "Run a script and write its results to files.",
+    "each": "Run a program once per input, on all devices.",
     "render": "Render a Blender scene on all devices.",
     "blender": "Install the Blender add-on on this device.",
     "jobs": "Show the jobs of the mesh.",

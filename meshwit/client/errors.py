@@ -19,6 +19,8 @@ class ExitCode(enum.IntEnum):
     SCRIPT_ERRORS = 3
     BUG = 70
     CANCELLED = 130
+    EACH_ERROR = 255
+    """Any error of `each`, whose codes up to 101 count failed runs."""
 
 
 class CommandError(Exception):

@@ -85,6 +85,12 @@ class Stream(abc.ABC):
         """Makes the exception of a future whose task failed without one."""
         self.instead: Callable[[Entry, TaskFault], None] | None = None
         """Fallback for a call that raised or whose result cannot be serialized."""
+        self.id = ""
+        """The job's id; empty without a running peer."""
+        self.on_event: Callable[[StreamEvent], None] | None = None
+        """Receives task output and excluded devices, which are shown by default."""
+        self.window_min = 0
+        """Items in flight that are allowed however long they take."""
         self.device = ""
         """This device's name in output prefixes; empty if it is alone."""
         self.hint = ""
@@ -182,6 +188,9 @@ class Stream(abc.ABC):
             heir._expect(count)
         elif count < 0:
             self._want()
+
+    def report(self, *, total: int = 0, failed: int = 0, note: str = "") -> None:  # noqa: B027 - only a peer lists jobs
+        """Update the job's progress or log; see `StreamReport`."""
 
     def begin_after(self, former: Stream) -> None:
         """Send nothing until another stream finishes, so `tasks_max` holds across both."""
@@ -314,7 +323,10 @@ class Stream(abc.ABC):
         admitted: list[Future[Any]] = []
         with self._lock:
             self._woken = False
-            room = min(count_max, min(self._window.size, self.tasks_max) - len(self._flying) - self._taken)
+            room = min(
+                count_max,
+                min(max(self._window.size, self.window_min), self.tasks_max) - len(self._flying) - self._taken,
+            )
             while self._waiting and len(found) < room:
                 if self.limit is not None and not self.limit.admits(self._waiting[0].future, self._want):
                     break
@@ -384,6 +396,9 @@ class Stream(abc.ABC):
 
     def _happened(self, event: StreamEvent) -> None:
         """Show task output, or which of the user's devices are excluded."""
+        if self.on_event is not None:
+            self.on_event(event)
+            return
         if isinstance(event, PeersLeftOut):
             task_output.show_left_out(event.peers)
             return

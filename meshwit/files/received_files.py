@@ -14,6 +14,10 @@ SentFile: TypeAlias = bytes | Blob | tuple[str, str]
 """A small file, a large one, or the name and message of the error that reading it raised."""
 DEFERRED_WRITE: Final = "\0write"
 """Begins the result `(DEFERRED_WRITE, value, arguments)` of a task whose write the leader performs."""
+PREPARED_RUN: Final = "\0run"
+"""Begins the item `(PREPARED_RUN, item, request)` of a task that runs a program."""
+SMALL_BYTES_MAX: Final = 256 * 1024
+"""Larger files are blobs. Lower: more files cost a hash, a copy and a request. Higher: a recalled batch wastes more."""
 _ERRORS: Final = {each.__name__: each for each in (FileNotFoundError, PermissionError, ValueError)}
 _UNPORTABLE: Final = re.compile(r'[\x00-\x1f<>:"|?*]')
 

@@ -116,6 +116,7 @@ class Activity(msgspec.Struct, frozen=True):
         light: takes microseconds if its arguments are small, and has no side effects.
         writes: the parameter that names the file it replaces, or empty.
         reads, computes, deferrable: let a `local` activity be part of a task on any device; see `plugins.activity`.
+        runs_program: it runs a command of the user, which has side effects and is not duplicated.
     """
 
     name: str
@@ -148,9 +149,15 @@ class Activity(msgspec.Struct, frozen=True):
     reads: str = ""
     computes: bool = False
     deferrable: bool = False
+    runs_program: bool = False
     gpus: int = 0
     gpu_memory_bytes: int = 0
     resources: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def takes_sent_files(self) -> bool:
+        """True if it can run on any device although it is `local`."""
+        return bool(self.reads) or self.deferrable or self.runs_program
 
     @property
     def control(self) -> bool:

@@ -154,7 +154,8 @@ class TaskFiles(msgspec.Struct, frozen=True, gc=False):
     """The files of a task, as expressions of its item and captured values; see `runtime.task_files`.
 
     Attributes:
-        write: the call that writes a file, with its path as such an expression.
+        write: the call that writes a file, with its path as such an expression; or that runs a program, with all
+            its arguments.
     """
 
     reads: tuple[Expression, ...]

@@ -45,6 +45,9 @@ class Context:
         sent_files: the current task's files by path, if the job's folder is on another device.
         plain_results: the caller loads no pickles from this device.
         takes_columns: the result goes straight to a leader that decodes a `ColumnTable` as a MapCollection.
+        device: the name of this device; `is_remote` if another one leads the job.
+        variables: the environment that the caller of `meshwit each` shares with this device.
+        run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
     """
 
     def __init__(
@@ -73,7 +76,11 @@ class Context:
         self.cores = cores
         self.start = start
         self.sent_files: dict[str, SentFile] | None = None
-        self.takes_columns = self.plain_results = False
+        self.takes_columns = self.plain_results = self.is_remote = False
+        self.device = ""
+        self.variables: dict[str, str] = {}
+        self.run_request: object = None
+        self.run_reply: object = None
         self._progress = progress
         self._ledger = ledger
         self._warned = False

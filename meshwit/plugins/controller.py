@@ -63,6 +63,7 @@ def activity(
     reads: str = "",
     computes: bool = False,
     deferrable: bool = False,
+    runs_program: bool = False,
     exclusive: bool = False,
     cores: int = 0,
     memory_bytes: int = 0,
@@ -97,6 +98,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
                 on any device, where `Context.inside_roots` returns a copy of that file;
             computes: it does enough work on that file to be worth sending, even with no other activity in the task;
             deferrable: it only `writes` its arguments and returns the path, so the leader can do that for a task;
+            runs_program: reserved for the Program controller;
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program
                 that uses all that the device gives, see `Context.cores`;

@@ -35,6 +35,7 @@ BUILT_IN = {
     "grid": "meshwit.plugins.grid:Grid",
     "matrices": "meshwit.plugins.matrices:Matrices",
     "python": "meshwit.plugins.python:Python",
+    "programs": "meshwit.plugins.programs.controller:Programs",
     "files": "meshwit.plugins.files:Files",
     "text": "meshwit.plugins.text:Text",
     "tables": "meshwit.plugins.tables:Tables",

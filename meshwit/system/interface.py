@@ -72,6 +72,8 @@ class OperatingSystem(ABC):
     file_mapping_options: Mapping[str, Any] = {}
     """Arguments for `mmap.mmap` that save a descriptor."""
     opencl_library = ""
+    posix_shells: tuple[str, ...] = ("sh",)
+    """Shells for commands, best first. On Windows, `bash` would start another system."""
 
     # Device
 
@@ -166,8 +168,12 @@ class OperatingSystem(ABC):
     def kill_own_group(self) -> None:
         """Kill this process and its process group, if it leads one."""
 
-    def die_when_closed(self, pipe: int) -> None:
-        """Have the kernel kill this process group when the other end of an unused pipe closes; -1 for no pipe."""
+    def die_when_closed(self, pipe: int, group: int = 0) -> None:
+        """Have the kernel kill this or another process group when the far end of an unused pipe closes; -1 for none."""
+
+    def group_exists(self, group: int) -> bool:
+        """Whether a process group has members; False where there are no groups."""
+        return False
 
     def user_id(self) -> int:
         """The number of the user; 0 where users have none."""

@@ -82,11 +82,11 @@ class Linux(posix.Posix):
                     found += map(int, listed.read().split())
         return found
 
-    def die_when_closed(self, pipe: int) -> None:
+    def die_when_closed(self, pipe: int, group: int = 0) -> None:
         if pipe < 0:
             return
         with contextlib.suppress(OSError):
-            fcntl.fcntl(pipe, fcntl.F_SETOWN, -os.getpgrp())
+            fcntl.fcntl(pipe, fcntl.F_SETOWN, -(group or os.getpgrp()))
             fcntl.fcntl(pipe, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(pipe, fcntl.F_SETFL, fcntl.fcntl(pipe, fcntl.F_GETFL) | os.O_ASYNC)
 

@@ -38,6 +38,7 @@ class Posix(OperatingSystem):
 
     can_exec = can_poll_pipes = can_remove_open_files = can_bind_multicast_group = True
     file_mapping_options = {"trackfd": False} if sys.version_info >= (3, 13) else {}
+    posix_shells = ("bash", "sh")
     _stdout_symbol = "stdout"
 
     def process_exists(self, pid: int) -> bool:
@@ -52,6 +53,13 @@ class Posix(OperatingSystem):
     def end_group(self, pid: int, *, force: bool) -> None:
         with suppress(OSError):
             os.killpg(pid, signal.SIGKILL if force else signal.SIGTERM)
+
+    def group_exists(self, group: int) -> bool:
+        try:
+            os.killpg(group, 0)
+        except OSError:
+            return False
+        return True
 
     def kill_own_group(self) -> None:
         if os.getpgrp() == os.getpid():

@@ -43,6 +43,7 @@ class Device:
         self.variables: dict[str, str] = {}
         self.blender = ""
         """The Blenders that it has, as `MESHWIT_BLENDER` names them."""
+        self.variables: dict[str, str] = {}
         self.hidden: Path | None = None
         """A folder of the machine that its peer does not see."""
         self.peer: subprocess.Popen[Any] | None = None
@@ -70,6 +71,7 @@ class Device:
             VARIABLE: "off",  # the hosts of the lab share memory, devices do not
             "PYTHONPATH": str(ROOT),
             "PYTHONUNBUFFERED": "1",
+            **self.variables,
             **self.variables,
         }
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+from collections.abc import Callable
 from typing import Final
 
 from meshwit import events
@@ -31,14 +32,17 @@ from meshwit.peer.control.job_messages import (
     encode,
     event_of,
 )
+from meshwit.peer.protocol.stream_needs import StreamReport
 
+OnEvent = Callable[[events.StreamEvent], None]
+NOTES_MAX: Final = 1000
 ITEMS_BYTES: Final = 4 * 1024 * 1024
 """Target size of one message, estimated from earlier items."""
 ITEMS_MAX: Final = 1024
 _ROOM: Final = 64 * 1024
 
 
-def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Stream:
+def open_stream(client: ControlClient, asked: OpenStream, codec: Codec, on_event: OnEvent | None = None) -> Stream:
     """Open a stream on a running peer.
 
     Raises:
@@ -49,8 +53,9 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
     """
     connection, answer = job_client.granted(client, asked, Accepted)
     try:
-        stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max)
+        stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max, on_event)
         stream.takes_blobs, stream.device = answer.takes_blobs, answer.device
+        stream.id = answer.job_id
         return stream
     except BaseException:
         connection.close()
@@ -60,8 +65,12 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
 class RemoteStream(Stream):
     """A stream over one connection to the peer that leads it."""
 
-    def __init__(self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int) -> None:
+    def __init__(
+        self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int, on_event: OnEvent | None = None
+    ) -> None:
         super().__init__(slots)
+        self.on_event = on_event
+        self._report = self._reported = StreamReport()
         self._connection = connection
         self._codec = codec
         self._signal = threading.Event()
@@ -71,6 +80,14 @@ class RemoteStream(Stream):
         self._item_bytes = _ROOM
         for work in (self._write, self._read):
             threading.Thread(target=work, name="meshwit stream", daemon=True).start()
+
+    def report(self, *, total: int = 0, failed: int = 0, note: str = "") -> None:
+        """Send this with the next items."""
+        new = [note[:1000].encode(errors="backslashreplace").decode()] if note else []
+        with self._lock:
+            last = self._report
+            self._report = StreamReport(total or last.total, failed or last.failed, (*last.notes[-NOTES_MAX:], *new))
+        self._signal.set()
 
     def _wake(self) -> None:
         self._signal.set()
@@ -95,7 +112,7 @@ class RemoteStream(Stream):
                         break
                     self._send(entries)
                 is_over = self._all_sent()
-                if self.direct:
+                if self.direct or self._report is not self._reported:
                     self._send([])
                 if is_over:
                     self._connection.send(encode(CloseStream()))
@@ -129,7 +146,9 @@ class RemoteStream(Stream):
             self._sizes.update(dict.fromkeys(range(first, first + len(entries)), item_bytes))
             self._bytes_out += item_bytes * len(entries)
             direct, self.direct = self.direct, 0
-        self._connection.send(encode(Items(first, header, buffers, direct)))
+            if report := (None if self._report is self._reported else self._report):
+                self._report = self._reported = StreamReport(report.total, report.failed)
+        self._connection.send(encode(Items(first, header, buffers, direct, report)))
 
     # --- the thread that reads -----------------------------------------------------------------------------------
 

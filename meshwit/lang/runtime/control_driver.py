@@ -238,6 +238,8 @@ class ControlDriver:
         node = self.node
         items = operation.items if type(operation.items) is list else list(operation.items)
         step = self._step(items, operation.options, frame, path)
+        if step and operation.summed and step.paths and step.paths.write_call:
+            step = None  # a group of items has room for only one deferred write
         try:
             if step is not None and operation.summed:
                 result = yield from sum_in_groups(step)

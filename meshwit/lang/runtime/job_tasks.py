@@ -67,9 +67,10 @@ def _needs_leader(activity: Activity) -> bool:
     One with its own requirements or limits is better scheduled separately, and may never be reached.
     """
     foreign = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
-    is_tied = activity.local and not (activity.reads or activity.deferrable)
+    is_tied = activity.local and not activity.takes_sent_files
     of_leader = is_tied or activity.once or activity.leader or activity.parallel
-    special = activity.requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
+    requires = activity.requires and not activity.runs_program
+    special = requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
     scarce = activity.gpus or activity.gpu_memory_bytes or activity.resources
     return bool(of_leader or foreign or special or scarce)
 

@@ -69,7 +69,10 @@ class _Tracer:
             case ir.InvokeControl():
                 self._require_no_files((node.lazies, node.bodies, node.arrow))
         parts = [self.value(each, slots) for each in children(node)]
-        if self.writes and _may_fail(node):
+        reads_result = (
+            self.writes and self.writes[0][0].activity.runs_program and isinstance(node, ir.MemberOf | ir.Convert)
+        )
+        if self.writes and _may_fail(node) and not reads_result:
             raise _UnpredictableError  # a failed task writes nothing, but the script has asked for the file by now
         if isinstance(node, ir.Invoke) and node.activity.local:
             self._access(node, parts)
@@ -96,6 +99,11 @@ class _Tracer:
 
     def _access(self, call: ir.Invoke, arguments: list[ir.Expression | None]) -> None:
         activity = call.activity
+        if activity.runs_program:
+            if any(each is None for each in arguments):
+                raise _UnpredictableError
+            self.writes.append((call, ir.MakeArray(tuple(filter(None, arguments)), "Array")))
+            return
         names = (each.name for each in activity.forms[call.form].parameters)
         path = dict(zip(names, arguments, strict=False)).get(activity.writes if activity.deferrable else activity.reads)
         if path is None:
@@ -163,6 +171,11 @@ class ItemPaths:
     def written_by(self, items: Iterable[Any]) -> list[str]:
         """The paths that these items write."""
         return self._paths(self._writes, items)
+
+    def program_arguments(self, item: Any) -> list[Any]:
+        """The arguments of an item's `write_call`, if that runs a program. Raises the errors of their expressions."""
+        with collect_warnings():
+            return list(self._writes[0](Frame([item, *self._captured], None, (), None, 0)))
 
     def _paths(self, codes: list[Callable[[Frame], Any]], items: Iterable[Any]) -> list[str]:
         paths = []

@@ -29,6 +29,7 @@ from meshwit.peer.control.views import (
     Sign,
 )
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.stream_needs import StreamReport
 
 if TYPE_CHECKING:  # every command imports this module, and few need the modules of jobs
     from meshwit.codec import Codec
@@ -245,6 +246,9 @@ class StreamRun(Protocol):
 
     def append(self, items: list[Any]) -> None:
         """Add items; their numbers continue those before."""
+
+    def report(self, report: StreamReport) -> None:
+        """Show what the caller knows about the stream."""
 
     def count_direct(self, calls: int) -> None:
         """Count calls that its tasks served without the leader; see `executor.direct_calls`."""

@@ -30,6 +30,7 @@ from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.stream_needs import StreamReport
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 512 * 1024
@@ -142,6 +143,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     memory_bytes: int = 0
     resources: Resources | None = None
     calling: CallingProgram | None = None
+    duplicates: bool = False
 
 
 class Items(msgspec.Struct, frozen=True, tag="items"):
@@ -155,6 +157,7 @@ class Items(msgspec.Struct, frozen=True, tag="items"):
     header: bytes
     buffers: list[memoryview] = []
     direct: int = 0
+    report: StreamReport | None = None
 
 
 class CloseStream(msgspec.Struct, frozen=True, tag="close_stream"):

@@ -116,6 +116,8 @@ async def _read(
                 expected += len(items)
                 stream.append(items)
                 stream.count_direct(max(0, message.direct))
+                if message.report:
+                    stream.report(message.report)
             case CloseStream():
                 closed = True
                 stream.close()

@@ -343,6 +343,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             start=program.get("start"),
         )
         context.plain_results = program.get("plain_results", False)
+        context.device, context.variables = program.get("device", ""), program.get("variables", {})
+        context.is_remote = program.get("is_remote", False)
     function_of = partial(_workshop.function_of, context=context)
     function = load_wrapped(
         program["task"],
@@ -351,7 +353,6 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         function_of,
         context,
         _workshop,
-        is_remote=program.get("is_remote", False),
     )
     if _workshop.foreign_files is not None and calling is not None:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)

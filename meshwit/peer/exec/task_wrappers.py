@@ -10,7 +10,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.codec import Codec
 from meshwit.files.ledger import TASK_ENTRIES
-from meshwit.files.received_files import DEFERRED_WRITE
+from meshwit.files.received_files import DEFERRED_WRITE, PREPARED_RUN
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
@@ -28,7 +28,7 @@ _TOTAL: Final = "application/x-meshwit-total"
 
 def load_wrapped(
     packed: list[Any], captured: list[Any], offer: Offer, function_of: Callable[[str, int], Callable[..., Any]],
-    context: Context, codec: Codec, *, is_remote: bool,
+    context: Context, codec: Codec,
 ) -> Task:  # fmt: skip
     """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files, groups or columns."""
     if packed[0] != "wrapped":
@@ -56,9 +56,13 @@ def load_wrapped(
 
     def run(item: Any) -> Any:
         writes.clear()
-        if has_files and is_remote:
+        if type(item) is tuple and len(item) == 3 and type(item[0]) is str and item[0] == PREPARED_RUN:
+            _, item, context.run_request = item
+        if has_files and context.is_remote:
             item, context.sent_files = item
         value = compute(item)
+        if context.run_request is not None:
+            writes.append([context.run_reply])
         return (DEFERRED_WRITE, value, writes.pop()) if writes else value
 
     return run

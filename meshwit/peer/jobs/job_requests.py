@@ -51,7 +51,7 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.profile import MEMBER
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
 from meshwit.peer.remote_jobs.followed_job import FollowedJob
@@ -183,7 +183,7 @@ class JobRequests:
         job = self.engine.open_stream(
             task,
             on_outcomes,
-            needs=StreamNeeds(asked.requires, asked.retries, resources),
+            needs=StreamNeeds(asked.requires, asked.retries, resources, asked.duplicates),
             roots=(),
             calling=asked.calling,
         )
@@ -476,6 +476,10 @@ class LedStream:
     def append(self, items: list[Any]) -> None:
         """Add items to the stream."""
         self._leader_service.append(self._job, items)
+
+    def report(self, report: StreamReport) -> None:
+        """Show what the caller knows about the stream."""
+        self._leader_service.perform(self._job, self._leader.reported(report, asyncio.get_running_loop().time()))
 
     def count_direct(self, calls: int) -> None:
         """Count calls that its tasks served without the leader."""

@@ -97,6 +97,7 @@ class JobServices:
         self.router = MessageRouter(
             device.me, self.say, self.worker_service, self.leader_service, replication, self.remote_jobs, device.wall
         )  # fmt: skip
+        self.worker_service.programs.device = device.name
         speeds = self.leader_service.speeds
         own = WorkerPeer(
             device.me, device.name, device.pool.size, device.capabilities, device.controllers,

@@ -142,7 +142,7 @@ class ReplicatedJobs:
         file_tasks = all(each.takes_files for each in self._leader_service.workers.values())
         used = [each for name in names if (each := program.offer.activities.get(name))]
         has_new_records = any(map(reads_table, used)) or (
-            any(each.reads or each.deferrable for each in used) and any(sends for *_, sends in grid_tasks(program, job))
+            any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(program, job))
         )
         spec = JobSpec(
             id=new_id(),

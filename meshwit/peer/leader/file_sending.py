@@ -7,23 +7,31 @@ A task's file is written when its first result arrives, so duplicate and lost at
 
 from __future__ import annotations
 
+import os
 import tempfile
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.overwrite_protection import RunStart
-from meshwit.files.received_files import SentFile
+from meshwit.files.received_files import SMALL_BYTES_MAX, SentFile
 from meshwit.lang.runtime.commands import StepPaths
 from meshwit.lang.runtime.file_claims import written_path
+from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import read_small
 from meshwit.plugins.registry import Registry
 
-SMALL_BYTES_MAX: Final = 256 * 1024
-"""Lower: more files cost a hash, a copy and a request. Higher: a batch that is taken back wastes more."""
+if TYPE_CHECKING:
+    from meshwit.plugins.programs import script_runs
+    from meshwit.programs import caller_folder
+else:
+    script_runs = lazy_module("meshwit.plugins.programs.script_runs")
+    caller_folder = lazy_module("meshwit.programs.caller_folder")
+
 BATCH_BYTES_MAX: Final = 32 * 1024 * 1024
 """Further files of one batch become blobs, however small."""
 _REMEMBERED_MAX: Final = 10_000
@@ -41,6 +49,9 @@ class TaskFolder:
         self.ledger: list[str] = []
         self._registry, self._blobs = registry, blobs
         self._stored: dict[tuple[int, str], Blob] = {}
+        self._runs: dict[
+            int, tuple[caller_folder.CallerFolder, dict[tuple[int, PeerId], caller_folder.PreparedRun]]
+        ] = {}
         self.open((), None)
 
     def open(self, roots: Sequence[Path], start: tuple[str, int] | None) -> None:
@@ -91,6 +102,24 @@ class TaskFolder:
         [arguments[at]] = paths.written_by([item])
         arguments.insert(code.context_at, self._writing)
         code.function(*arguments)
+
+    def prepare_run(self, step: int, number: int, peer: PeerId, paths: StepPaths, item: Any) -> object:
+        """The request for an item's program, or the message with which the item fails."""
+        try:
+            if step not in self._runs:
+                self._runs = {other: runs for other, runs in self._runs.items() if runs[1]}
+                variables = {name: value for name, value in os.environ.items() if name in ("HOME", "LANG", "LC_ALL")}
+                self._runs[step] = caller_folder.CallerFolder(self._reading.resolve("."), self._blobs, variables), {}
+            folder, runs = self._runs[step]
+            runs[number, peer] = script_runs.ScriptRun(*paths.program_arguments(item)).prepare(folder)
+            return runs[number, peer].packed
+        except Exception as reason:
+            return str(reason)
+
+    def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> None:
+        """Apply the changes of an item's program. Raises ValueError, and KeyError if an earlier leader prepared it."""
+        folder, runs = self._runs[step]
+        script_runs.finish_call(folder, runs.pop((number, peer)), reply, self._writing)
 
 
 def _sample(items: Sequence[Any]) -> Sequence[Any]:

@@ -35,6 +35,7 @@ from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.stream_needs import StreamReport
 
 IN_FLIGHT_MAX: Final = 8192
 STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)
@@ -106,6 +107,7 @@ class StreamLeader(Leader):
         self.direct = 0
         """Number of calls that tasks served directly, bypassing this leader."""
         self._closed = False
+        self._expected = self._failed = 0
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
 
@@ -137,6 +139,15 @@ class StreamLeader(Leader):
         """Accept no more items; the stream ends when all have their outcome."""
         self._closed = True
         return self._after(now)
+
+    def reported(self, report: StreamReport, now: float) -> list[Effect]:
+        """Add the caller's counts to the progress, and its notes to the log."""
+        if self.state is JobState.RUNNING:
+            self._expected, self._failed = report.total, report.failed
+            for note in report.notes:
+                self._notify(events.Traced(at=now - self._started, text=note, line=0))
+            self._report_soon(now)
+        return self._take_effects()
 
     @property
     def waiting(self) -> int:
@@ -258,6 +269,8 @@ class StreamLeader(Leader):
         if self._gets_pickles and not own:
             foreign = [worker.name for worker in others if not (self._trusts(worker) or worker.plain_results)]
             peers = dict.fromkeys(foreign[:EXCLUDED_SHOWN_MAX], FOREIGN)
+        if self._step.settings.runs_programs:
+            peers = dict(self._step.left_out)
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 
@@ -324,6 +337,8 @@ class StreamLeader(Leader):
         self._report_due = None
         done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
+        total = event.total if self._closed else max(event.total, self._expected)
+        event = msgspec.structs.replace(event, total=total, failed=max(event.failed, self._failed))
         if self.direct:
             tasks = max(1, sum(done_by.values()))  # with several workers, their shares are estimates
             peers = {name: count + round(self.direct * count / tasks) for name, count in done_by.items()}

@@ -11,6 +11,7 @@ import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
 from meshwit.files.ledger import pack_uses
+from meshwit.files.received_files import PREPARED_RUN
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
@@ -60,15 +61,20 @@ def open_folder(
 
 
 def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
-    """Pair each item of a batch for another peer with the files that it reads."""
+    """Pair each item of a batch for another peer with the files that it reads, and any item with its program."""
     step = leader.file_step(assign.step, assign.peer)
-    if assign.peer == me or step is None or step.paths is None or leader.folder is None:
+    if step is None or (paths := step.paths) is None or (folder := leader.folder) is None:
         return assign
-    groups, others = (
-        (assign.items, step.items[0]) if step.settings.grouping else ([[each] for each in assign.items], step.items)
-    )
-    files = leader.folder.files_for(step.number, step.paths, groups, others)
-    return msgspec.structs.replace(assign, items=[[*pair] for pair in zip(assign.items, files, strict=True)])
+    items = assign.items
+    if assign.peer != me:
+        groups, others = (items, step.items[0]) if step.settings.grouping else ([[each] for each in items], step.items)
+        items = [[*pair] for pair in zip(items, folder.files_for(step.number, paths, groups, others), strict=True)]
+    if step.settings.runs_programs:
+        items = [
+            (PREPARED_RUN, item, folder.prepare_run(step.number, number, assign.peer, paths, step.items[number]))
+            for number, item in zip(assign.numbers, items, strict=True)
+        ]
+    return msgspec.structs.replace(assign, items=items)
 
 
 def _write_files(
@@ -86,11 +92,17 @@ def _write_files(
         with collect_warnings() as warnings[number]:
             try:
                 _, value, arguments = result
-                folder.write(step.paths, step.items[number], arguments)
+                if step.settings.runs_programs:
+                    folder.finish_run(step.number, number, report.peer, *arguments)
+                else:
+                    folder.write(step.paths, step.items[number], arguments)
                 values[place] = value
             except Exception as reason:
                 message = exception_message(type_name(reason), str(reason))
-                faults[number] = TaskFault("raised", message, span=step.paths.write_call.span)
+                has_run = step.settings.runs_programs and isinstance(reason, ValueError)
+                faults[number] = TaskFault(
+                    "unencodable" if has_run else "raised", message, span=step.paths.write_call.span
+                )
     notes = msgspec.structs.replace(
         report.done, warnings={item: each for item, each in warnings.items() if each}, files=pack_uses(folder.ledger)
     )

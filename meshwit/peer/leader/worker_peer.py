@@ -44,12 +44,13 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def offered(self) -> Mapping[str, object] | None:
-        """Its capabilities, plus `mine` and `runs_code`, which depend on the leader; a peer cannot claim them."""
+        """Its capabilities, plus `mine`, `home` and `runs_code`, which only the leader can decide."""
         if self.capabilities is None:
             return None
         mine = self.own or self.home
         return {
             **self.capabilities,
             "mine": mine,
+            "home": self.home,
             RUNS_CODE: mine or PICKLE in self.capabilities or SANDBOX in self.capabilities,
         }

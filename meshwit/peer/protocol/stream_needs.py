@@ -17,8 +17,24 @@ class StreamNeeds(msgspec.Struct, frozen=True):
         requires: a requirement for the peers.
         retries: number of retries for a failed task.
         resources: of each task; unspecified ones are the activity's.
+        duplicates: a program may run on two devices at once.
     """
 
     requires: str = ""
     retries: int = 0
     resources: Resources = NO_RESOURCES
+    duplicates: bool = False
+
+
+class StreamReport(msgspec.Struct, frozen=True):
+    """What only the caller knows about its stream, for the job's progress and log.
+
+    Attributes:
+        total: the number of items that it expects to send.
+        failed: the number of items whose result it counts as a failure.
+        notes: new lines for the log.
+    """
+
+    total: int = 0
+    failed: int = 0
+    notes: tuple[str, ...] = ()

@@ -80,6 +80,7 @@ class GridScheduler:
         complete: bool = True,
         config: SchedulerConfig | None = None,
         once: bool = False,
+        has_side_effects: bool = False,
         known: Collection[int] = (),
         near: DataLocality | None = None,
     ) -> None:
@@ -92,6 +93,7 @@ class GridScheduler:
             complete: no more items will be appended.
             config: settings; by default the usual ones.
             once: no item may run twice: items are assigned singly, and those of a lost peer are set aside.
+            has_side_effects: see `Stragglers`.
             known: items that are already finished.
             near: location of the items' data; only for a complete step.
 
@@ -121,7 +123,7 @@ class GridScheduler:
             self._pending = self._grouped
             self._forecast = MovingForecast(self.config, self._rates, self._grouped)
             placement = LocalityChoice(self._forecast, self._grouped, shrinking=shrinking, singly=once)
-        self._stragglers = Stragglers(self._forecast, self.ledger, once=once)
+        self._stragglers = Stragglers(self._forecast, self.ledger, once=once, has_side_effects=has_side_effects)
         self._reports = ItemReports(self._forecast, self.ledger, self._stragglers)
         self._assignment = BatchAssignment(self._forecast, self.ledger, placement, self._stragglers)
         self._stragglers.total_work = self._pending.work

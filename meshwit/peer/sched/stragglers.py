@@ -29,6 +29,8 @@ from meshwit.peer.sched.effects import Assign, Drop, Effect, Lost, TakeBack
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import GivenBatch, Holder, ItemState, Reason, StepLedger
 
+LOST_S: Final = 30.0
+"""Silence after which items with side effects run elsewhere, if the peer has not been declared dead before."""
 _OPENERS_MAX: Final = 16
 _FAILURES_MAX: Final = 4
 _MARGIN: Final = 0.05
@@ -44,10 +46,13 @@ class Stragglers:
         wasted: work of losing runs, in units of work.
         total_work: work of the step.
         once: nothing runs a second time: no duplicates, no moving, and items of a lost peer are set aside.
+        has_side_effects: only the items of a lost peer run a second time.
     """
 
-    def __init__(self, forecast: Forecast, ledger: StepLedger, *, once: bool = False) -> None:
-        self.once = once
+    def __init__(
+        self, forecast: Forecast, ledger: StepLedger, *, once: bool = False, has_side_effects: bool = False
+    ) -> None:
+        self.once, self.has_side_effects = once, has_side_effects
         self._forecast = forecast
         self._ledger = ledger
         self.wasted = 0.0
@@ -74,7 +79,7 @@ class Stragglers:
         if forecast.pending.count:
             return []
         effects = self._take_back(open_holders, now)
-        if not effects and not self.asked:
+        if not effects and not self.asked and not self.has_side_effects:
             idle = [each for each in open_holders if not each.queue and len(each.running) < each.slots]
             effects = self._duplicate(idle, now)
         return effects
@@ -245,7 +250,7 @@ class Stragglers:
         if holder.frozen or not (holder.running or holder.queue):
             return float("inf")
         if config.beats:
-            return holder.heard_at + config.silence_min_s
+            return holder.heard_at + max(config.silence_min_s, LOST_S * self.has_side_effects)
         if not rates.measured:
             return float("inf")
         longest = 0.0

@@ -71,6 +71,8 @@ class TaskPrograms:
         *,
         has_sandbox: bool = False,
     ) -> None:
+        self.device = ""
+        """The name of this device."""
         self._codec = codec
         self._registry = registry
         self._software = software
@@ -124,6 +126,7 @@ class TaskPrograms:
             "controllers": controllers,
             "task": sent["task"],
             "captured": sent["captured"],
+            "device": self.device,
             "cores": max(0, opened.cores),
             **self._rights(opened, granted),
         }
@@ -133,6 +136,9 @@ class TaskPrograms:
         if opened.plain_results:
             fields["plain_results"] = True
         calling = opened.calling
+        if calling is not None and (known := self._registry.offer.activities.get(activity)) and known.runs_program:
+            shared = calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
+            fields["variables"], calling = shared.environment, None  # any worker process can start a program
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
             fields["calling"] = msgspec.structs.asdict(
@@ -183,7 +189,7 @@ class TaskPrograms:
             if activity.missing:
                 raise StepRefusedError(f"{name} needs something that is not installed: {activity.missing}")
             signature = activity.forms[form]
-            is_tied = activity.local and not (is_wrapped and (activity.reads or activity.deferrable))
+            is_tied = activity.local and not (is_wrapped and activity.takes_sent_files)
             if (signature.control and not jobs) or (is_tied and Permission.USE_LOCAL_FILES not in granted):
                 raise StepRefusedError(f"{name} runs only on the device that leads the job")
             controllers[owners[activity.name]] = None

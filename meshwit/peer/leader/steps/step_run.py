@@ -101,6 +101,7 @@ class StepRun:
         self.scheduler = GridScheduler(
             settings.strategy, len(items), works,
             complete=complete, config=config, once=settings.once, known=results or (), near=near,
+            has_side_effects=settings.runs_programs and not settings.duplicates,
         )  # fmt: skip
         self.remaining = TimeLeft()
         self.values: list[Any] = []
@@ -296,6 +297,8 @@ class StepRun:
             return True
         if self._needs_larger_peer(number, peer, fault) or self._retries.again(number, fault):
             return True
+        if self.settings.runs_programs and fault.kind in ("unencodable", "timeout"):
+            return False  # the program has run
         self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
         is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)
         return is_open and (self._attribution.judge is not None or self.scheduler.has_other(self._unfit(number)))

@@ -48,6 +48,9 @@ class StepSettings(msgspec.Struct, frozen=True):
     changes_files: bool = False
     sends_files: bool = False
     """Its `local` activities can run on any device; see `TaskFolder`."""
+    runs_programs: bool = False
+    """Its tasks have side effects: only a lost device repeats one, unless `duplicates` are allowed."""
+    duplicates: bool = False
     grouping: Grouping | None = None
     takes_columns: bool = False
     """See `Context.takes_columns`."""
@@ -70,6 +73,7 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         one_at_a_time=not options.can_run_in_parallel_on_client or any(one.exclusive for one in activities),
         exclusive=frozenset(one.name for one in activities if one.exclusive),
         once=any(one.once for one in activities),
+        runs_programs=any(one.runs_program for one in activities),
         timeout_s=options.time_limit or _shortest(activities) or defaults.timeout_s,
         memory_max_bytes=options.memory_limit or _smallest(activities) or defaults.memory_max_bytes,
         requires=required(activities, options.requires, options.taken()),
@@ -85,6 +89,7 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
         priority=1,
         exclusive=frozenset([activity.name] if activity.exclusive else ()),
         once=activity.once,
+        runs_programs=activity.runs_program,
         timeout_s=activity.timeout_s or defaults.timeout_s,
         memory_max_bytes=activity.memory_max_bytes or defaults.memory_max_bytes,
         requires=required([activity]),
@@ -99,9 +104,11 @@ def stream_settings(calls: Sequence[ir.Invoke], needs: StreamNeeds, defaults: St
     return StepSettings(
         retries=max(0, needs.retries),
         skip_failed=True,
+        duplicates=needs.duplicates,
         one_at_a_time=any(one.exclusive for one in activities),
         exclusive=frozenset(one.name for one in activities if one.exclusive),
         once=any(one.once for one in activities),
+        runs_programs=any(one.runs_program for one in activities),
         timeout_s=min((one.timeout_s for one in activities if one.timeout_s is not None), default=defaults.timeout_s),
         memory_max_bytes=min(
             (one.memory_max_bytes for one in activities if one.memory_max_bytes is not None),

@@ -1,0 +1,101 @@
+"""`meshwit each` against GNU parallel: `python -m benchmarks.programs [short_runs|unequal_hosts]`, on Linux as root.
+
+Hosts are network namespaces with one slot, whose program sleeps as long as their speed requires. Needs parallel, sshd
+and rsync.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+from functools import partial
+from pathlib import Path
+
+from benchmarks.ratio import Verdict, at_least, at_most, main, measure, report, row_of
+from tests.programs.hosts import Shell, own_devices
+
+SPEEDS = (850, 620, 340, 200)
+RUNS, RUN_S, FILE_BYTES = 200, 0.5, 100_000
+DELAY = "MESHWIT_EMULATED_S"
+
+
+@contextlib.contextmanager
+def emulated_hosts(speeds, seconds):
+    """Hosts on which a run takes `seconds` at the mean speed, and a shell on the first."""
+
+    def set_speeds(made):
+        for device, speed in zip(made, speeds, strict=True):
+            device.variables[DELAY] = f"{seconds * statistics.mean(speeds) / speed:.4f}"
+
+    with (
+        tempfile.TemporaryDirectory() as name,
+        own_devices(len(speeds), Path(name), "--slots", "1", prepare=set_speeds) as made,
+    ):
+        yield made, Shell(Path(name, "work"), made[0])
+
+
+def short_runs(options: argparse.Namespace) -> list[Verdict]:
+    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name)) as made:
+        shell = Shell(Path(name, "work"), made[0])
+        tools = "parallel", "meshwit each", "meshwit each --here"
+        contestants = {tool: partial(shell, f"seq 2000 | {tool} true") for tool in tools}
+        rows = measure(contestants, rounds=options.rounds, work=2000, unit="runs/s")
+    report("2,000 runs of true", rows)
+    return [each for tool in tools[1:] for each in at_least(f"{tool}: true", 1, rows, tool, ["parallel"])]
+
+
+def _serve_ssh(made, folder: Path) -> str:
+    """Start sshd on the other hosts, and return the client's command. It reuses connections."""
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
+    for device in made[1:]:
+        (device.folder / "sshd").write_text(
+            f"HostKey {folder}/key\nAuthorizedKeysFile {folder}/key.pub\nStrictModes no\nPidFile none\n"
+            f"SetEnv {DELAY}={device.variables[DELAY]} HOME={device.folder}\n"
+        )
+        script = f'mount -t tmpfs none {folder}/work && mount -t tmpfs none /run && mkdir /run/sshd && exec "$@"'
+        server = [shutil.which("sshd"), "-D", "-f", str(device.folder / "sshd")]
+        device.host.popen(["unshare", "--mount", "sh", "-c", script, "sh", *server])
+    (folder / "ssh").write_text(
+        f"IdentityFile {folder}/key\nUserKnownHostsFile {folder}/known\nStrictHostKeyChecking accept-new\n"
+        f"ConnectionAttempts 5\nControlMaster auto\nControlPersist 600\nControlPath {folder}/%h\n"
+    )
+    return f"ssh -F {folder}/ssh"
+
+
+def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
+    with emulated_hosts(SPEEDS, RUN_S) as (made, shell):
+        program = shell.folder.parent / "work.sh"
+        program.write_text(f'sleep ${DELAY} &\ncp "$1" "$2"\nwait\n')
+        shutil.copy(program, shell.folder)
+        hosts = ",".join(["1/:", *(f"1/{each.host.address}" for each in made[1:])])
+        ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
+
+        def run(start: str) -> None:
+            for number in range(RUNS):  # new contents, so that no cache helps
+                (shell.folder / f"{number}.in").write_bytes(os.urandom(FILE_BYTES))
+                (shell.folder / f"{number}.out").unlink(missing_ok=True)
+            shell(start + " {} {.}.out ::: *.in")
+            assert sum(each.stat().st_size for each in shell.folder.glob("*.out")) == RUNS * FILE_BYTES
+
+        contestants = {
+            "meshwit": partial(run, "each sh work.sh"),
+            "parallel": partial(run, f"parallel {ssh} sh {program}"),
+        }
+        rows = measure(contestants, rounds=options.rounds, work=RUNS, unit="runs/s")
+    report(f"{RUNS} runs on hosts of speeds {SPEEDS}", rows)
+    of_ideal = row_of(rows, "meshwit")["median_s"] / (RUNS * RUN_S / len(SPEEDS))
+    return [
+        at_most("time over the ideal", 1.03, of_ideal, "x"),
+        *at_least("against ssh", 1, rows, "meshwit", ["parallel"]),
+    ]
+
+
+if __name__ == "__main__":
+    every = {each.__name__: each for each in (short_runs, unequal_hosts)}
+    main([every[sys.argv.pop(1)]] if set(sys.argv[1:2]) & set(every) else list(every.values()), __doc__)

@@ -1,0 +1,197 @@
+"""`meshwit each`: run a program once per input, on all devices."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Final
+
+import click
+
+from meshwit.bench.resources import parse_resources
+from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
+from meshwit.cli.interrupts import Interrupts
+from meshwit.client import console
+from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.device.in_process_peer import in_process_peer
+from meshwit.client.each import detaching
+from meshwit.client.each.command_job import CommandInputs, CommandJob
+from meshwit.client.each.commands import job_streams
+from meshwit.client.each.halting import Halting
+from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs, parse_timeout
+from meshwit.client.each.printing import say
+from meshwit.client.each.run_streams import Placement
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.task_errors import StreamEndedError
+from meshwit.peer.control.api import PeerError
+from meshwit.programs.caller_folder import RunOptions
+
+app = CommandLine()
+
+_WITH_ASSIGNMENTS: Final = ("--grid", "--collect")
+_BROKEN_PIPE: Final = 141
+
+
+class EachCommand(DescribedCommand):
+    """Options end at the first word of the program. `--grid` and `--collect` take all following assignments."""
+
+    allow_interspersed_args = False
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments; an option that this command lacks is refused by name."""
+        valued = {name for each in self.params if not getattr(each, "is_flag", True) for name in each.opts}
+        at = 0
+        while at < len(args) and args[at].startswith("-") and args[at] != "--":
+            option = args[at]
+            at += 2 if option in valued or (re.fullmatch(r"-[kqrv0Xm]+.", option) and f"-{option[-1]}" in valued) else 1
+            if option.partition("=")[0] in _WITH_ASSIGNMENTS and at < len(args) and re.match(r"[\w-]+=", args[at]):
+                args.insert(at, option.partition("=")[0])
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            message, hint = f"the option {error.option_name} is not supported", "see `meshwit each --help`"
+            raise CommandError(message, hint, ExitCode.EACH_ERROR) from None
+        except click.UsageError as error:
+            raise CommandError(error.format_message(), code=ExitCode.EACH_ERROR) from None
+
+
+@app.command(cls=EachCommand, no_args_is_help=True)
+def each(
+    arguments: Annotated[list[str] | None, Argument("COMMAND", "The command, then ::: VALUES or :::: FILES.")] = None,
+    jobs: Annotated[
+        str, Option("--jobs", "-j", "-P", metavar="N", help="Runs at a time, on all devices together.")
+    ] = "",
+    keep_order: Annotated[bool, Option("--keep-order", "-k", help="Print the output in input order.")] = False,
+    tag: Annotated[bool, Option("--tag", help="Start each line of output with the run's inputs.")] = False,
+    tagstring: Annotated[str, Option("--tagstring", "--tag-string", metavar="TEXT", help="Start it with TEXT.")] = "",
+    verbose: Annotated[bool, Option("-v", help="Print each command before its output.")] = False,
+    dry_run: Annotated[bool, Option("--dry-run", "--dryrun", help="Print the commands and run nothing.")] = False,
+    arg_file: Annotated[
+        list[str] | None, Option("--arg-file", "-a", metavar="FILE", help="Read inputs from FILE.")
+    ] = None,
+    link: Annotated[
+        bool, Option("--link", "--xapply", help="Pair the input sources instead of combining them.")
+    ] = False,
+    null: Annotated[bool, Option("--null", "-0", help="Inputs end with a NUL byte.")] = False,
+    delimiter: Annotated[str, Option("--delimiter", "-d", metavar="TEXT", help="Inputs end with TEXT.")] = "\\n",
+    colsep: Annotated[str, Option("--colsep", "-C", metavar="REGEX", help="Split inputs into columns.")] = "",
+    header: Annotated[str, Option(metavar=":", help="The first input holds the column names.")] = "",
+    skip_empty: Annotated[bool, Option("--no-run-if-empty", "-r", help="Skip blank inputs.")] = False,
+    group: Annotated[
+        int | None, Option("-N", "--max-replace-args", min=0, metavar="N", help="N inputs per run.")
+    ] = None,
+    max_args: Annotated[
+        int | None, Option("-n", "--max-args", min=0, metavar="N", help="As -N, without repeating the text around {}.")
+    ] = None,
+    fill: Annotated[bool, Option("-X", help="As many inputs per run as fit, divided among the slots.")] = False,
+    many: Annotated[bool, Option("-m", help="As -X, without repeating the text around {}.")] = False,
+    marker: Annotated[str, Option("-I", metavar="TEXT", help="Write TEXT instead of {}.")] = "{}",
+    quoted: Annotated[bool, Option("--quote", "-q", help="Take the words of the command literally.")] = False,
+    pipe: Annotated[bool, Option("--pipe", help="Cut stdin at line ends, and give each run one block.")] = False,
+    block: Annotated[str, Option("--block", "--block-size", "--blocksize", metavar="SIZE", help="For --pipe.")] = "1M",
+    halt: Annotated[str, Option("--halt", "--halt-on-error", metavar="RULE", help="Stop early: now,fail=1.")] = "never",
+    retries: Annotated[int, Option(min=0, metavar="N", help="Try a failing run N times in all.")] = 1,
+    timeout: Annotated[str, Option(metavar="TIME", help="Kill a run after this time: 90, 10m.")] = "",
+    joblog: Annotated[str, Option(metavar="FILE", help="Write a line for each ended run.")] = "",
+    resume: Annotated[bool, Option("--resume", help="Skip the runs that are recorded.")] = False,
+    resume_failed: Annotated[bool, Option("--resume-failed", help="Skip the runs that succeeded.")] = False,
+    results: Annotated[
+        str, Option("--results", "--res", metavar="PATH", help="Write the output of runs to files.")
+    ] = "",
+    env: Annotated[
+        list[str] | None, Option(metavar="NAME", help="Send a variable to other people's devices too.")
+    ] = None,
+    table: Annotated[Path | None, Option(metavar="FILE", help="One run per row; {NAME} is a column.")] = None,
+    grid: Annotated[
+        list[str] | None, Option(metavar="NAME=VALUES...", help="All combinations: a=1,2 b=0:1:0.1.")
+    ] = None,
+    collect: Annotated[list[str] | None, Option(metavar="NAME=REGEX...", help="Read values from the output.")] = None,
+    out: Annotated[Path | None, Option(metavar="FILE", help="The table of results; by default results.csv.")] = None,
+    include: Annotated[
+        list[str] | None, Option("--with", metavar="PATH", help="Also send this file or folder.")
+    ] = None,
+    in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
+    duplicates: Annotated[bool, Option("--duplicates", help="Let a slow run start again on a faster device.")] = False,
+    requires: Annotated[str, Option(metavar="CONDITION", help="Use only such devices: 'ffmpeg>=5'.")] = "",
+    cores: Annotated[int, Option(min=0, metavar="N", help="Cores that each run uses.")] = 0,
+    memory: Annotated[str, Option(metavar="SIZE", help="Memory that each run uses: 4GB.")] = "",
+    gpus: Annotated[int, Option(min=0, metavar="N", help="Whole GPUs that each run uses.")] = 0,
+    gpu_memory: Annotated[str, Option(metavar="SIZE", help="Memory that each run uses on a shared GPU.")] = "",
+    resource: Annotated[
+        list[str] | None, Option(metavar="NAME[=N]", help="A named resource, such as a licence.")
+    ] = None,
+    here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,
+    detach: Annotated[bool, Option("--detach", help="Print the job's id, and continue in the background.")] = False,
+    implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
+) -> None:
+    """Run a program once per input, on all devices, with the syntax of GNU parallel.
+
+    \b
+      meshwit each ffmpeg -i {} -crf 28 {.}.mp4 ::: *.mov
+      meshwit each --grid angle=0:20:5 --collect drag='Cd = (.+)' ./solve {angle}
+
+    {} is the input, {.} drops its extension, {/} is its name, {//} its folder, {2} the second input, {#} the run's
+    number. Each run gets a copy of the files that it names and of the folder's small files. Its changes come back when
+    it ends. The exit code is the number of failed runs, up to 101, or 255 for another error.
+    """
+    background = detaching.detached_folder()
+    with _errors(), in_process_peer():
+        if detach and not (background or dry_run):
+            if here or not first_running():
+                raise CommandError("--detach needs a running peer", "start it: meshwit up")
+            job_id, folder = detaching.detach()
+            console.show(job_id)
+            say(f"keep this device on until the job ends; its output goes to {folder}")
+            return
+        if header not in ("", ":"):
+            raise ValueError("--header takes only `:`")
+        parse_jobs(jobs or "0", 1)
+        halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
+        options = RunOptions(include or (), variables, in_place, parse_timeout(timeout))
+        needed = parse_resources(
+            cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()
+        )
+        given = CommandInputs(InputOptions(
+            arguments or (), arg_file or (), table, grid or (), link, "\0" if null else delimiter, colsep, bool(header),
+            skip_empty, max_args if group is None else group, fill or many, fill or group is not None, marker, quoted,
+            pipe, block,
+        ))  # fmt: skip
+        line_start = tagstring or ("{}" if tag else None)
+        output = OutputOptions(
+            keep_order, line_start, verbose, joblog, results, collect or (), out, resume, resume_failed
+        )
+        job = CommandJob(given, output, jobs or "0")
+        if dry_run:
+            job.list_commands()
+            return
+        streams = job_streams(given.text, options, Placement(requires, needed, duplicates=duplicates), say, here=here)
+        if background:
+            detaching.announce(background, streams.stream(at_home=in_place).id)
+        with Interrupts() as interrupts:
+            job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
+        if interrupts.count:
+            say("interrupted: unfinished runs were stopped")
+    raise click.exceptions.Exit(ExitCode.CANCELLED if interrupts.count else halting.exit_code)
+
+
+@contextlib.contextmanager
+def _errors() -> Iterator[None]:
+    """Give all errors one exit code, since the small ones count failed runs."""
+    try:
+        yield
+    except (CommandError, PeerError) as error:
+        raise CommandError(error.message, error.hint, ExitCode.EACH_ERROR) from None
+    except (ValueError, StreamEndedError) as error:
+        message = str(error).replace("`Program.Execute`", "the command").replace("the stream", "the job")
+        raise CommandError(message, code=ExitCode.EACH_ERROR) from None
+    except OSError as error:
+        if error.errno in (errno.EPIPE, errno.ENOSPC):
+            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # the exit would try to flush it again
+        if error.errno == errno.EPIPE:
+            raise click.exceptions.Exit(_BROKEN_PIPE) from None
+        message = f"{error.filename}: {error.strerror}" if error.filename else str(error)
+        raise CommandError(message, code=ExitCode.EACH_ERROR) from None

@@ -1,0 +1,1 @@
+"""`meshwit each`: one command for many inputs."""

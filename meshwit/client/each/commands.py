@@ -1,0 +1,55 @@
+"""From the user's words to the command of a job, for the command line and for Python."""
+
+from __future__ import annotations
+
+import glob
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.device.in_process_peer import ensure_peer
+from meshwit.client.each.inputs import Record
+from meshwit.client.each.run_streams import Placement, RunStreams
+from meshwit.client.working_alone import in_task
+from meshwit.lazy import lazy_module
+from meshwit.model.display_text import one_line
+from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.folder_listing import FolderListing
+from meshwit.programs.paths import shown
+from meshwit.programs.shell_syntax import quote
+from meshwit.programs.templates import Template
+
+_control_client = lazy_module("meshwit.client.connection.control_client")
+
+
+def command_text(
+    words: Sequence[str], names: Sequence[str], marker: str = "{}", *, quoted: bool = False, appends: bool = True
+) -> str:
+    """Join the words. If it `appends`, a command without a replacement string gets the values at its end."""
+    text = " ".join(quote(each) if quoted and each != marker else each for each in words)
+    return f"{text} {marker}".lstrip() if appends and not Template(text, names, marker).has_fields else text
+
+
+def portable(record: Record) -> Record:
+    """Write the paths among the values with `/`, which every system accepts."""
+    return (
+        record if os.sep == "/" else [each.replace(os.sep, "/") if os.path.lexists(each) else each for each in record]
+    )
+
+
+def job_streams(
+    command: str, options: RunOptions, placement: Placement, warn: Callable[[str], None], *, here: bool
+) -> RunStreams:
+    """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError."""
+    FolderListing(Path.cwd())
+    for path in options.include:
+        if not (os.path.lexists(path) or any(glob.iglob(path, recursive=True))):
+            raise ValueError(f"there is no file or folder {path} to send")
+    peer = None
+    if not (here or in_task()):
+        peer = (_control_client.first_peer() if first_running() else None) or ensure_peer(warn)
+    program = CommandNeeds(command, Path.cwd(), os.environ).program
+    name = one_line(shown(os.fsencode(f"each {command}")), 60)
+    return RunStreams(peer, name, placement._replace(program=program), warn)

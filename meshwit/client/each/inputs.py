@@ -1,0 +1,170 @@
+"""Input sources, and how they combine into the values of runs. The first source is read while runs start."""
+
+from __future__ import annotations
+
+import codecs
+import itertools
+import math
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
+
+from meshwit.programs.shell_syntax import quote
+
+SEPARATORS: Final = (":::", ":::+", "::::", "::::+")
+COMMAND_BYTES_MAX: Final = 120_000
+"""Linux allows 128 KiB for one argument, and the shell gets a command as one."""
+BLOCK_BYTES_MAX: Final = 2**31
+Record: TypeAlias = Sequence[str]
+
+
+class Source(NamedTuple):
+    """Records of values.
+
+    Attributes:
+        records: a list if their number is known.
+        names: of the columns; may be empty.
+        linked: it is paired with the source before it, instead of multiplied.
+    """
+
+    records: Iterable[Record]
+    names: Sequence[str] = ()
+    linked: bool = False
+
+
+class InputFormat(NamedTuple):
+    """How text is split into records and columns."""
+
+    delimiter: bytes = b"\n"
+    column_separator: re.Pattern[str] | None = None
+    header: bool = False
+    skip_empty: bool = False
+
+    def source(self, lines: Iterable[str], *, linked: bool = False) -> Source:
+        """The source with these lines."""
+        rest, separator = iter(lines), self.column_separator or (re.compile("\t") if self.header else None)
+        records = (
+            [each.strip() for each in separator.split(line) if each is not None] if separator else [line]
+            for line in rest
+            if line.strip() or not self.skip_empty
+        )
+        names = next(records, []) if self.header else []
+        return Source(list(records) if isinstance(lines, list) else records, names, linked)
+
+    def lines(self, path: str) -> Iterable[str]:
+        """The lines of a file, or of stdin for `-`. Raises OSError and ValueError."""
+        if path == "-":
+            return self._split(read_chunks(0))
+        with open(path, "rb") as file:
+            data = file.read()
+        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+            data = data.decode("utf-16").encode()
+        return list(self._split([data]))
+
+    def _split(self, chunks: Iterable[bytes]) -> Iterator[str]:
+        for number, line in enumerate(_records(chunks, self.delimiter, COMMAND_BYTES_MAX)):
+            line = line.removesuffix(self.delimiter).removeprefix(b"" if number else codecs.BOM_UTF8)
+            yield os.fsdecode(line.removesuffix(b"\r") if self.delimiter == b"\n" else line)
+
+
+def read_chunks(descriptor: int) -> Iterator[bytes]:
+    """Bytes as they arrive. Unlike `sys.stdin`, this holds no lock that would block the exit."""
+    return iter(partial(os.read, descriptor, 1 << 20), b"")
+
+
+def _records(chunks: Iterable[bytes], delimiter: bytes, bytes_max: int) -> Iterator[bytes]:
+    rest = bytearray()
+    for chunk in chunks:
+        rest += chunk
+        if rest.find(delimiter, max(0, len(rest) - len(chunk) - len(delimiter))) >= 0:
+            *records, rest = rest.split(delimiter)
+            yield from (bytes(each + delimiter) for each in records)
+        if len(rest) > bytes_max:
+            raise ValueError(f"an input line is longer than {bytes_max:,} bytes")
+    if rest:
+        yield bytes(rest)
+
+
+def parse_sources(arguments: Sequence[str], format: InputFormat) -> tuple[list[str], list[Source]]:
+    """Split arguments into the command and the sources after `:::` and `::::`. Raises OSError and ValueError."""
+    marks = [*(at for at, each in enumerate(arguments) if each in SEPARATORS), len(arguments)]
+    sources = []
+    for start, stop in itertools.pairwise(marks):
+        mark, given = arguments[start], list(arguments[start + 1 : stop])
+        for lines in map(format.lines, given) if mark.startswith("::::") else [given]:
+            sources.append(format.source(lines, linked=mark.endswith("+")))
+    return list(arguments[: marks[0]]), sources
+
+
+def combine(sources: Sequence[Source], *, link: bool = False) -> tuple[Iterator[Record], list[str], int | None]:
+    """Every combination, or with `link` one record of each, repeating shorter sources. Also the names and count."""
+    if len(sources) == 1:
+        records = sources[0].records
+        return iter(records), list(sources[0].names), len(records) if isinstance(records, list) else None
+    tables = [list(each.records) for each in sources]
+    if not any(tables):
+        return iter(()), [], 0
+    tables = [each or [[""]] for each in tables]
+    names = [name for each, table in zip(sources, tables, strict=True) for name in each.names or [""] * len(table[0])]
+    if link:
+        count = max(map(len, tables))
+        return (_joined(each[at % len(each)] for each in tables) for at in range(count)), names, count
+    factors: list[list[Record]] = []
+    for source, table in zip(sources, tables, strict=True):
+        factors.append([*map(_joined, zip(factors.pop(), table, strict=False))] if source.linked and factors else table)
+    return map(_joined, itertools.product(*factors)), names, math.prod(map(len, factors))
+
+
+def _joined(records: Iterable[Record]) -> Record:
+    return [value for record in records for value in record]
+
+
+def in_groups(records: Iterator[Record], size: int) -> Iterator[Record]:
+    """Join `size` records for each run. With 0, each record makes a run without values."""
+    while group := list(itertools.islice(records, max(1, size))):
+        yield _joined(group) if size else []
+
+
+def spread(records: Iterable[Record], slots: int, command: str) -> Iterator[Record]:
+    """Fill command lines, and divide the last one evenly among the slots."""
+    words = [each for each in command.split() if "{" in each] or [""]
+    uses, around = max(1, command.count("{")), sum(len(os.fsencode(each)) + 3 for each in words)
+    group: list[Record] = []
+    room = full = COMMAND_BYTES_MAX - len(os.fsencode(command))
+    for record in records:
+        needed = sum(uses * len(os.fsencode(quote(each))) + around for each in record)
+        if group and needed > room:
+            yield _joined(group)
+            group, room = [], full
+        group.append(record)
+        room -= needed
+    yield from in_groups(iter(group), max(1, math.ceil(len(group) / slots)))
+
+
+def blocks(chunks: Iterator[bytes], size: int, lines: int | None, *, header: bool) -> Iterator[bytes]:
+    """Cut a stream at line ends, into blocks of `lines` lines or at most `size` bytes. A `header` line is repeated."""
+    first = b""
+    while header and not first.endswith(b"\n") and (chunk := next(chunks, b"")):
+        line, end, rest = chunk.partition(b"\n")
+        first, chunks = first + line + end, itertools.chain([rest], chunks) if rest else chunks
+    if lines:
+        records = _records(chunks, b"\n", BLOCK_BYTES_MAX)
+        while block := b"".join(itertools.islice(records, lines)):
+            yield first + block
+        return
+    waiting, searched = bytearray(), 0
+    for chunk in chunks:
+        waiting += chunk
+        while len(waiting) >= size and (
+            cut := waiting.rfind(b"\n", searched, size) + 1 or waiting.find(b"\n", searched) + 1
+        ):
+            yield first + waiting[:cut]
+            del waiting[:cut]
+            searched = 0
+        searched = len(waiting) if len(waiting) >= size else 0
+        if searched > BLOCK_BYTES_MAX:
+            raise ValueError(f"an input line is longer than {BLOCK_BYTES_MAX:,} bytes")
+    if waiting:
+        yield first + waiting

@@ -1,0 +1,74 @@
+"""The options of `meshwit each`, and the values that they take."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from meshwit.client.each.inputs import BLOCK_BYTES_MAX
+
+_SECONDS: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400}
+_TIMEOUT_S_MAX: Final = 40 * 86_400
+
+
+class InputOptions(NamedTuple):
+    """Where the runs come from; see the command's help."""
+
+    arguments: Sequence[str]
+    arg_files: Sequence[str]
+    table: Path | None
+    grid: Sequence[str]
+    link: bool
+    delimiter: str
+    colsep: str
+    header: bool
+    skip_empty: bool
+    group: int | None
+    fill: bool
+    repeats_words: bool
+    marker: str
+    quoted: bool
+    pipe: bool
+    block: str
+
+
+class OutputOptions(NamedTuple):
+    """Where the results go; see the command's help."""
+
+    keep_order: bool
+    tag: str | None
+    verbose: bool
+    joblog: str
+    results: str
+    collect: Sequence[str]
+    out: Path | None
+    resume: bool
+    resume_failed: bool
+
+
+def parse_jobs(text: str, slots: int) -> int:
+    """`4`, or relative to the slots `+1`, `-1` and `50%`; 0 for no limit. Raises ValueError."""
+    if not (found := re.fullmatch(r"([-+]?)(\d{1,9})(%?)", text)):
+        raise ValueError(f"--jobs takes a number, such as 4, -1 or 50%, not {text!r}")
+    count = max(1, slots * int(found[2]) // 100) if found[3] else int(found[2])
+    return max(1, slots + int(f"{found[1]}{count}")) if found[1] else count
+
+
+def parse_timeout(text: str) -> float | None:
+    """`90`, `1.5m` or `1h30m`; None if empty. Raises ValueError."""
+    parts = re.findall(r"(\d*\.?\d+)([smhd]?)", text.lower())
+    seconds = sum(float(number) * _SECONDS[unit] for number, unit in parts)
+    if "".join(map("".join, parts)) != text.lower() or seconds > _TIMEOUT_S_MAX:
+        raise ValueError(f"--timeout takes a duration of up to 40 days, such as 90, 10m or 1h30m, not {text!r}")
+    return seconds or None
+
+
+def parse_block(text: str) -> int:
+    """`10k` is 10,000 bytes and `10K` is 10,240. Raises ValueError."""
+    if found := re.fullmatch(r"(\d{1,12}(?:\.\d+)?)([kKmMgG]?)(i?)", text):
+        base = 1024 if found[2].isupper() or found[3] else 1000
+        if 0 < (size := int(float(found[1]) * base ** " kmg".index(found[2].lower()))) <= BLOCK_BYTES_MAX:
+            return size
+    raise ValueError(f"--block takes a size of up to 2G, such as 500k or 10M, not {text!r}")

@@ -1,0 +1,91 @@
+"""Writes the output of ended runs to stdout and stderr, each run in one piece."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections import Counter
+from functools import partial
+from typing import BinaryIO, Final
+
+from meshwit.blob import BlobSource
+from meshwit.client import console
+from meshwit.client.each.runner import EndedRun
+from meshwit.client.executor.progress_line import hide_progress
+from meshwit.model.display_text import one_line
+from meshwit.programs.messages import Content, open_content
+from meshwit.programs.templates import Template
+
+WARNINGS_SHOWN: Final = 5
+"""For each kind; the job's log has the others."""
+_HINTS: Final = {"file-not-sent": " (send them with --with PATH, or use --in-place)"}
+
+
+def say(message: str) -> None:
+    """Write one of our own lines among the output of programs."""
+    with hide_progress():
+        console.say(f"meshwit: {one_line(message, 2000)}\n", end="")
+
+
+class RunPrinter:
+    """Prints runs as they end, or in input order.
+
+    Args:
+        tag: goes before each line.
+        commands: print each command before its output.
+        outputs: false if they go to files instead.
+    """
+
+    def __init__(
+        self, store: BlobSource, *, keep_order: bool, tag: Template | None, commands: bool, outputs: bool
+    ) -> None:
+        self._store, self._keep_order, self._tag = store, keep_order, tag
+        self._commands, self._outputs = commands, outputs
+        self._waiting: dict[int, EndedRun] = {}
+        self._next = 0
+        self._warnings: Counter[str] = Counter()
+
+    def add(self, run: EndedRun) -> None:
+        """Print a run when it is its turn. Raises OSError."""
+        self._waiting[run.order if self._keep_order else self._next] = run
+        while self._next in self._waiting:
+            self._next += 1
+            self._print(self._waiting.pop(self._next - 1))
+
+    def close(self) -> None:
+        """Print the runs that waited for one that never ended."""
+        for order in sorted(self._waiting):
+            self._print(self._waiting.pop(order))
+        for code, count in self._warnings.items():
+            if count > WARNINGS_SHOWN:
+                say(f"{count - WARNINGS_SHOWN:,} more warnings of the kind {code}")
+
+    def _print(self, run: EndedRun) -> None:
+        reply, tag = run.reply, os.fsencode(self._tag.text(run.inputs)) + b"\t" if self._tag else b""
+        if self._commands:
+            self._copy(os.fsencode(run.command) + b"\n", tag, sys.stdout.buffer)
+        if self._outputs:
+            self._copy(reply.stdout, tag, sys.stdout.buffer)
+            self._copy(reply.stderr, tag, sys.stderr.buffer)
+        if reply.error or reply.signal:
+            say(f"{describe(run)}: {reply.failure}")
+        for warning in run.warnings:
+            self._warnings[warning.code] += 1
+            if self._warnings[warning.code] <= WARNINGS_SHOWN:
+                say(f"{describe(run)}: {warning}{_HINTS.get(warning.code, '')}")
+
+    def _copy(self, content: Content, tag: bytes, target: BinaryIO) -> None:
+        if not content:
+            return
+        with hide_progress(), open_content(content, self._store) as output:
+            start = tag
+            for chunk in iter(partial(output.read, 1 << 20), b""):
+                target.write(start + chunk[:-1].replace(b"\n", b"\n" + tag) + chunk[-1:] if tag else chunk)
+                start = tag if chunk.endswith(b"\n") else b""
+            target.flush()
+
+
+def describe(run: EndedRun) -> str:
+    """Name a run in a message."""
+    values = f" ({one_line(' '.join(run.inputs.values), 60)})" if run.inputs.values else ""
+    return f"run {run.inputs.number}{values}" + (f" on {run.reply.device}" if run.reply.device else "")

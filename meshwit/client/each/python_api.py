@@ -1,0 +1,99 @@
+"""`meshwit.each`."""
+
+from __future__ import annotations
+
+import itertools
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from meshwit.bench.resources import parse_resources
+from meshwit.client.console import log_warning
+from meshwit.client.each.commands import command_text, job_streams, portable
+from meshwit.client.each.halting import Halting
+from meshwit.client.each.inputs import Source, combine
+from meshwit.client.each.run_records import Study
+from meshwit.client.each.run_streams import Placement
+from meshwit.client.each.runner import EndedRun, Plan, Run, Runner
+from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
+from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.studies import check_columns, compile_patterns, output_text
+from meshwit.programs.templates import Template
+
+
+def each(
+    command: str | Sequence[str],
+    *inputs: Iterable[object],
+    grid: Mapping[str, str | Iterable[object]] | None = None,
+    table: str | Path | Iterable[Mapping[str, Any]] | None = None,
+    collect: Mapping[str, str] | None = None,
+    include: Iterable[str | Path] = (),
+    link: bool = False,
+    jobs: int = 0,
+    retries: int = 0,
+    timeout: float | None = None,
+    halt: str = "never",
+    in_place: bool = False,
+    duplicates: bool = False,
+    requires: str = "",
+    here: bool = False,
+    on_row: Callable[[dict[str, Any]], object] = lambda _: None,
+    **resources: Any,
+) -> list[dict[str, Any]]:
+    """Run a command for every combination of the inputs, on all devices, in the current directory.
+
+    The arguments that are not listed here are the options of `meshwit each`.
+
+    Args:
+        command: a shell command or a list of arguments, with replacement strings such as `{}` and `{name}`.
+        table: a file, or rows.
+        include: as `--with`.
+        retries: further tries of a failed run.
+        on_row: called with the row of each run when it ends.
+        resources: `cores`, `memory`, `gpus`, `gpu_memory` and `resources`, as for `Executor`.
+
+    Returns:
+        A row per run, in input order: `run`, its inputs, the collected values, `exit_code`, `seconds`, `device`,
+        `stdout`, `stderr` and `error`. A failed run raises nothing.
+
+    Raises:
+        TypeError, ValueError, OSError: an argument is invalid.
+        PeerError: the peer was lost.
+        StreamEndedError: the job was cancelled, or no device can run it.
+    """
+    if any(isinstance(one, str | bytes | os.PathLike) for one in (*inputs, include)):
+        raise TypeError("inputs and `include` are lists, not single strings or paths")
+    if min(jobs, retries, timeout or 0) < 0:
+        raise ValueError("jobs, retries and timeout cannot be negative")
+    sources = [Source([[str(value)] for value in values], [""]) for values in inputs]
+    if table is not None:
+        is_file = isinstance(table, str | Path)
+        sources.append(table_source(Path(table), log_warning) if is_file else row_source(list(table)))  # type: ignore[arg-type]
+    sources += grid_sources(grid or {})
+    if not all(one.records for one in sources):
+        return []
+    records, names, total = combine(sources or [Source([[]])], link=link)
+    words = [command] if isinstance(command, str) else list(map(os.fspath, command))
+    text = command_text(words, names, quoted=not isinstance(command, str))
+    study, halting = Study(names, compile_patterns(collect or {})), Halting(halt)
+    check_columns("stdout", "stderr", "error", *filter(None, names), *(collect or {}))
+    options = RunOptions([os.fspath(one) for one in include], (), in_place, timeout)
+    runs = itertools.starmap(Run, enumerate(map(portable, records), 1))
+    plan = Plan(Template(text, names), runs, total, options, jobs, retries + 1)
+    placement = Placement(requires, parse_resources(**resources), duplicates=duplicates)
+    streams = job_streams(text, options, placement, log_warning, here=here)
+    rows: dict[int, dict[str, Any]] = {}
+
+    def add(run: EndedRun) -> None:
+        for warning in run.warnings:
+            log_warning(f"run {run.inputs.number}: {warning}")
+        outputs = {name: output_text(getattr(run.reply, name), streams.store) for name in ("stdout", "stderr")}
+        rows[run.order] = study.row(run, streams.store, with_numbers=True) | outputs | {"error": run.reply.failure}
+        on_row(rows[run.order])
+
+    runner = Runner(plan, streams, halting)
+    runner.run(add)
+    for line in runner.notes():
+        log_warning(line)
+    return [row for _, row in sorted(rows.items())]

@@ -1,0 +1,187 @@
+"""Files that record ended runs: the job log, the results folder and the table of a study.
+
+The first two have GNU parallel's layout, so either tool can resume the other's job.
+"""
+
+from __future__ import annotations
+
+import csv
+import hashlib
+import io
+import itertools
+import os
+import re
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.blob import BlobSource
+from meshwit.client.each.runner import EndedRun
+from meshwit.files.atomic_write import whole_file
+from meshwit.lazy import lazy_module
+from meshwit.model.display_text import one_line
+from meshwit.programs.messages import content_size, open_content
+from meshwit.programs.studies import RESULT_COLUMNS, check_columns, output_text, result_row, typed
+from meshwit.programs.templates import Inputs, Template
+
+_table_writing = lazy_module("meshwit.plugins.tables.writing")
+
+LOG_COLUMNS: Final = ("Seq", "Host", "Starttime", "JobRuntime", "Send", "Receive", "Exitval", "Signal", "Command")
+_NAME_BYTES_MAX: Final = 255
+
+
+def _log_cells(run: EndedRun, home: str) -> list[Any]:
+    reply = run.reply
+    host = ":" if not home or reply.device in (home, "") else one_line(reply.device, 100)
+    times = f"{reply.started:.3f}", f"{reply.seconds:10.3f}"
+    return [run.inputs.number, host, *times, 0, content_size(reply.stdout), reply.exit_code, reply.signal, run.command]
+
+
+class JobLog:
+    """One line per ended run. A path that starts with `+` is appended to. Raises OSError and ValueError.
+
+    Attributes:
+        succeeded: for each run of a resumed log, by number, whether it did.
+    """
+
+    def __init__(self, path: str, *, resume: bool) -> None:
+        self._file, self._appends = Path(path.removeprefix("+")), resume or path.startswith("+")
+        self.succeeded: dict[int, bool] = {}
+        self._earlier = self._file.read_bytes() if self._appends and self._file.is_file() else b""
+        if resume and self._earlier and not self._earlier.startswith(b"Seq\t"):
+            raise ValueError(f"{self._file} is not a job log")
+        for found in re.finditer(rb"(?m)^(\d+)\t(?:[^\t\n]*\t){5}(-?\d+)\t(\d+)\t", self._earlier if resume else b""):
+            self.succeeded[int(found[1])] = found[2] == found[3] == b"0"
+
+    def begin(self) -> None:
+        """Write the header, or end a line that was cut short."""
+        if not self._earlier:
+            self._write(LOG_COLUMNS, "wb")
+        elif not self._earlier.endswith(b"\n"):
+            self._write([], "ab")
+
+    def add(self, run: EndedRun, home: str) -> None:
+        """Record a run."""
+        self._write(_log_cells(run, home), "ab")
+
+    def _write(self, cells: Sequence[Any], mode: str) -> None:
+        with self._file.open(mode) as file:
+            file.write(os.fsencode("\t".join(map(str, cells))).replace(b"\n", b"\0") + b"\n")
+
+
+class ResultFiles:
+    """The output of each run in files: `PATH/column/value/stdout`, or as the replacement strings in PATH name them."""
+
+    def __init__(self, path: str, names: Sequence[str], width: int) -> None:
+        self._path, self._template = path, Template(path, names)
+        self._names = [name or str(at) for at, name in enumerate([*names, *[""] * (width - len(names))], 1)]
+
+    def has(self, inputs: Inputs) -> bool:
+        """True if a run is recorded."""
+        return self._files(inputs)[0].exists()
+
+    def add(self, run: EndedRun, store: BlobSource) -> None:
+        """Record a run. Raises OSError."""
+        files, contents = self._files(run.inputs), (run.reply.stdout, run.reply.stderr, b"%d" % run.inputs.number)
+        files[0].parent.mkdir(parents=True, exist_ok=True)
+        for file, content in reversed(list(zip(files, contents, strict=True))):
+            with whole_file(file) as copy, open_content(content, store) as original:
+                shutil.copyfileobj(original, copy)
+
+    def _files(self, inputs: Inputs) -> list[Path]:
+        if self._template.has_fields:
+            name = self._template.text(inputs)
+            if not name.endswith("/"):
+                return [Path(name + suffix) for suffix in ("", ".err", ".seq")]
+        else:
+            values = inputs.values or [str(inputs.number)]
+            names = self._names or [str(at + 1) for at in range(len(values))]
+            pairs = sorted(
+                zip(itertools.cycle(names), values, strict=False),
+                key=lambda pair: pair[0].rjust(9 * pair[0].isdecimal()),
+            )
+            name = os.path.join(self._path, *(_folder_name(part) for pair in pairs for part in pair))
+        return [Path(name, each) for each in ("stdout", "stderr", "seq")]
+
+
+def _folder_name(value: str) -> str:
+    name = "\\" * (value in (".", "..")) + value.replace("\\", "\\\\").replace("/", "\\_")
+    if os.sep == "\\":
+        name = re.sub(r'[\x00-\x1f\\<>:"|?*%]', lambda found: f"%{ord(found[0]):02X}", name)
+    data = os.fsencode(name)
+    return name if len(data) <= _NAME_BYTES_MAX else f"{name[:50]}-{hashlib.sha256(data).hexdigest()[:16]}"
+
+
+class GrowingTable:
+    """A CSV or TSV file that gets a row when a run ends. The first column is the run's number."""
+
+    def __init__(self, file: Path, *, resume: bool) -> None:
+        self.file = file
+        self._separator = "\t" if file.suffix.lower() == ".tsv" else ","
+        self._has_header = resume and file.is_file() and file.stat().st_size > 0
+
+    def add(self, row: Mapping[str, Any]) -> None:
+        """Append a row. Raises OSError."""
+        text: str = _table_writing.table_text(list(row), [list(row.values())], self._separator, ".")
+        header: str = _table_writing.table_text(list(row), [], self._separator, ".")
+        with self.file.open("ab" if self._has_header else "wb") as file:
+            file.write(
+                os.fsencode(
+                    text.removeprefix(header * self._has_header)
+                    .removesuffix("\r\n")
+                    .replace(header, header[:-2] + "\n", 1)
+                    + "\n"
+                )
+            )
+        self._has_header = True
+
+    def rows(self) -> list[list[str]]:
+        """The header and the latest row of each run, by number. Raises OSError and ValueError."""
+        if not self._has_header:
+            return []
+        try:
+            text = io.StringIO(os.fsdecode(self.file.read_bytes()), newline="")
+            header, *rows = filter(None, csv.reader(text, delimiter=self._separator))
+            return [header, *(row for _, row in sorted({int(row[0]): row for row in rows}.items()))]
+        except (csv.Error, ValueError):
+            raise ValueError(f"{self.file} is not a table of runs") from None
+
+    def sort(self) -> None:
+        """Rewrite the file as `rows`."""
+        if self.file.is_file() and (rows := self.rows()):
+            csv.writer(text := io.StringIO(), delimiter=self._separator, lineterminator="\n").writerows(rows)
+            with whole_file(self.file.resolve()) as file:
+                file.write(os.fsencode(text.getvalue()))
+
+
+def log_row(run: EndedRun, names: Sequence[str], home: str, store: BlobSource) -> dict[str, Any]:
+    """The row of `--results FILE.csv`."""
+    row = dict(zip(LOG_COLUMNS, _log_cells(run, home), strict=True)) | {"JobRuntime": f"{run.reply.seconds:.3f}"}
+    outputs = {"Stdout": output_text(run.reply.stdout, store), "Stderr": output_text(run.reply.stderr, store)}
+    return row | _by_name(run.inputs.values, names, "V") | outputs
+
+
+def _by_name(values: Sequence[str], names: Sequence[str], prefix: str) -> dict[str, str]:
+    """One cell for each name; the last takes all further values."""
+    last = len(names) - 1
+    return {
+        name or f"{prefix}{at + 1}": " ".join(values[at : at + 1 if at < last else None])
+        for at, name in enumerate(names)
+    }
+
+
+class Study:
+    """The rows of a parameter study. Raises ValueError if names collide."""
+
+    def __init__(self, names: Sequence[str], patterns: Mapping[str, re.Pattern[str]]) -> None:
+        self._names, self._patterns = ["input"] if list(names) == [""] else names, patterns
+        self._number = "run_number" if "run" in (*names, *patterns) else "run"
+        self.columns = [self._number, *_by_name((), self._names, "input"), *patterns, *RESULT_COLUMNS]
+        check_columns(self._number, *filter(None, self._names), *patterns)
+
+    def row(self, run: EndedRun, store: BlobSource, *, with_numbers: bool = False) -> dict[str, Any]:
+        """The row of a run. Its inputs stay as they were written, unless `with_numbers`."""
+        inputs = _by_name(run.inputs.values, self._names, "input")
+        cells = {name: typed(value) if with_numbers else value for name, value in inputs.items()}
+        return {self._number: run.inputs.number} | cells | result_row(run.reply, self._patterns, store)

@@ -1,0 +1,60 @@
+"""The Program controller: runs any installed program, on any device."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from meshwit.bench.allowed_functions import RUNS_CODE
+from meshwit.lang.hints.declared import Hints
+from meshwit.lazy import lazy_module
+from meshwit.plugins.annotations import Double, Map, Object, String, StringCollection
+from meshwit.plugins.context import Context
+from meshwit.plugins.controller import Controller, activity
+
+if TYPE_CHECKING:
+    from meshwit.plugins.programs import script_runs
+    from meshwit.programs import execution
+else:
+    script_runs = lazy_module("meshwit.plugins.programs.script_runs")
+    execution = lazy_module("meshwit.programs.execution")
+
+
+class Programs(Controller):
+    """Installed programs, such as ffmpeg or a solver."""
+
+    prefix = "Program"
+    script_hints = Hints(synonyms={"Program.Run": "shell subprocess popen"})
+
+    @activity(local=True, effect=True, computes=True, runs_program=True, requires=RUNS_CODE)
+    def Run(
+        self,
+        context: Context,
+        command: String,
+        values: Object | None = None,
+        collect: Map | None = None,
+        include: StringCollection | None = None,
+        input: String = "",
+        timeout: Double = 0.0,
+    ) -> Map:
+        """Runs a shell command in a copy of the job's folder, as `meshwit each` does, and applies its changes.
+
+        `values` replaces `{}` in the command; a Map replaces `{name}`, and a collection `{1}`, `{2}`. They are quoted
+        for the shell. `collect: Map(drag: "Cd = (.+)")` reads values from the output, `include` sends further files,
+        `input` is the standard input, and `timeout` is in seconds.
+
+        Returns the entries of a Map of values, the collected values, `exit_code`, `seconds`, `device`, `stdout` and
+        `stderr`. A failed run gives a warning, not an error.
+        """
+        call = script_runs.ScriptRun(command, values, collect, include, input, timeout)
+        return script_runs.run_call(call, context, _host(context))
+
+    @activity(runs_program=True, requires=RUNS_CODE)
+    def Execute(self, context: Context, request: Object) -> Object:
+        """Runs a request that `meshwit each` or `meshwit-cc` has prepared. Scripts use `Program.Run`."""
+        return execution.execute(request, _host(context))[1]
+
+
+def _host(context: Context) -> execution.Host:
+    if not (context.own or context.pickles):
+        raise PermissionError("this device does not run the programs of other people")
+    return execution.Host(context.device, context.blobs, context.cache, not context.is_remote, context.variables)

@@ -1,0 +1,1 @@
+"""Run external programs on any device, in a copy of the caller's folder."""

@@ -1,0 +1,93 @@
+"""Runs one command in its own process group, without a terminal, and leaves no process behind."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import subprocess
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import IO, Final, NamedTuple
+
+from meshwit.programs.shell_syntax import ShellScanner
+from meshwit.system import SYSTEM
+
+TERMINATE_S: Final = 0.5
+"""Between the request to end, at a timeout, and the kill."""
+LINGER_S: Final = 3.0
+"""Time for processes that outlive the shell, such as those of `> >(gzip > log.gz)`."""
+
+
+class Ended(NamedTuple):
+    """How a process ended; `code` is negative for a signal."""
+
+    code: int
+    timed_out: bool
+    left_processes: bool
+
+
+@lru_cache(8)
+def _shell(search_path: str | None) -> str | None:
+    return next(filter(None, (shutil.which(name, path=search_path) for name in SYSTEM.posix_shells)), None)
+
+
+def shell_arguments(command: str, search_path: str | None) -> list[str]:
+    """The arguments that run a command. Without a shell, only plain words can run. Raises OSError."""
+    if shell := _shell(search_path) or _shell(None):
+        return [shell, "-c", command]
+    scanner = ShellScanner().feed(command)
+    words = [each.text for each in scanner.words()]
+    program = words and shutil.which(words[0], path=search_path)
+    if scanner.has_operators or not program or program.lower().endswith((".bat", ".cmd")):  # cmd.exe parses arguments
+        raise FileNotFoundError("the command needs a POSIX shell, and `sh` is not on the PATH")
+    return [program, *words[1:]]
+
+
+def run_process(
+    arguments: Sequence[str], folder: Path, environment: Mapping[str, str], streams: Sequence[IO[bytes]],
+    timeout_s: float | None,
+) -> Ended:  # fmt: skip
+    """Run a process with these standard streams until it ends. Raises OSError if it cannot start."""
+    timed_out = threading.Event()
+    with contextlib.ExitStack() as stack:
+        lifeline = os.pipe() if SYSTEM.has_lifeline else ()
+        for end in reversed(lifeline):
+            stack.callback(os.close, end)
+        process = subprocess.Popen(
+            arguments, cwd=folder, env=environment, stdin=streams[0], stdout=streams[1], stderr=streams[2],
+            start_new_session=True, pass_fds=lifeline[:1],
+        )  # fmt: skip
+        stack.callback(_end, process, threading.Event())
+        if lifeline:
+            SYSTEM.die_when_closed(lifeline[0], process.pid)
+        if timeout_s:
+            timer = threading.Timer(timeout_s, _end, (process, timed_out))
+            timer.start()
+            stack.callback(timer.join)
+            stack.callback(timer.cancel)
+        code = process.wait()
+        until = time.monotonic() + (LINGER_S if code >= 0 else 0)
+        while (is_left := SYSTEM.group_exists(process.pid)) and time.monotonic() < until:
+            time.sleep(0.01)
+        if is_left:
+            SYSTEM.end_group(process.pid, force=True)
+        return Ended(code, timed_out.is_set(), is_left and code >= 0)
+
+
+def _end(process: subprocess.Popen[bytes], timed_out: threading.Event) -> None:
+    if process.returncode is not None:
+        return
+    timed_out.set()
+    family = SYSTEM.descendants(process.pid)
+    SYSTEM.end_group(process.pid, force=False)
+    try:
+        process.wait(TERMINATE_S)
+    except subprocess.TimeoutExpired:
+        SYSTEM.end_group(process.pid, force=True)
+    for each in family:  # some may have left the group
+        with contextlib.suppress(Exception):
+            each.kill()

@@ -1,0 +1,173 @@
+"""Just enough of the POSIX shell's syntax to quote a value anywhere in a command, and to list a command's words."""
+
+from __future__ import annotations
+
+import glob
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+_PLAIN: Final = re.compile(r"[A-Za-z0-9_./+-]+")
+_VARIABLE: Final = r"\$(?:[A-Za-z_]\w*|\d|\{\w+\})"
+_EXPANSIONS: Final = rf"{_VARIABLE}|\$\(\(|\$[({{\[]|\$\$"
+_TOKENS: Final = {
+    "'": re.compile(r"[^']+|'"),
+    "$'": re.compile(r"\\.|[^'\\]+|.", re.DOTALL),
+    '"': re.compile(rf'\\[$`"\\\n]|{_EXPANSIONS}|[^"$`\\]+|.', re.DOTALL),
+    "#": re.compile(r"[^\n]+|\n"),
+}
+_UNQUOTED: Final = re.compile(rf"\\.|{_EXPANSIONS}|\$'|\(\(|<<<|<<|>>|>&|[\w./=+-]+|.", re.DOTALL)
+_CLOSERS: Final = {
+    "'": "'", "$'": "'", '"': '"', "`": "`", "(": ")", "$(": ")", "((": ")", "$((": ")", "${": "}", "$[": "]",
+    "#": "\n",
+}  # fmt: skip
+_EVALUATING: Final = {"((": "arithmetic", "$((": "arithmetic", "$[": "arithmetic", "${": "`${…}`", "#": "a comment"}
+_BEFORE_PROGRAM: Final = re.compile(r"(?s)\w+=.*|[{!]|if|then|elif|else|while|until|do|time|exec")
+UNKNOWN: Final = "\0"
+"""Stands in a word for an expansion whose value is only known when the command runs."""
+
+
+@dataclass
+class Word:
+    """A word of a command, without its quotes.
+
+    Attributes:
+        pattern: the same for `glob`; it differs from `glob.escape(text)` if the shell expands it.
+        after: the redirection before it, if any.
+    """
+
+    text: str = ""
+    pattern: str = ""
+    after: str = ""
+    is_program: bool = False
+
+
+def quote(value: str) -> str:
+    """Quote a value as one word."""
+    if _PLAIN.fullmatch(value):
+        return value
+    return "".join(f'"{part}"' if "'" in part else f"'{part}'" for part in re.findall("'+|[^']+", value)) or "''"
+
+
+class ShellScanner:
+    """Reads a command piece by piece.
+
+    Args:
+        variables: values for `$NAME` in words.
+
+    Attributes:
+        has_operators: the command is more than a list of literal words.
+    """
+
+    def __init__(self, variables: Mapping[str, str] | None = None) -> None:
+        self.has_operators = False
+        self._variables = variables or {}
+        self._words: list[Word] = []
+        self._word: Word | None = None
+        self._open: list[str] = []
+        self._redirection = self._last = ""
+        self._expects_program = True
+        self._has_here_document = False
+
+    def feed(self, text: str) -> ShellScanner:
+        """Read more of the command."""
+        at = 0
+        while found := _TOKENS.get(self._context, _UNQUOTED).match(text, at):
+            at, self._last = found.end(), found[0]
+            self._take(found[0])
+        return self
+
+    def words(self) -> list[Word]:
+        """The words of the finished command, including those of nested commands."""
+        self._end_word()
+        return self._words
+
+    def literal(self, value: str) -> str:
+        """Write a value so that the shell takes it literally at this position. Raises ValueError if none does."""
+        if _PLAIN.fullmatch(value):
+            return value
+        place = next((_EVALUATING[each] for each in self._open if each in _EVALUATING), "")
+        if self._has_here_document:
+            place = "a command with a here-document"
+        elif self._last in ("\\", "$") and self._context != "'":
+            place = f"a word after `{self._last}`"
+        elif "`" in self._open and re.search(r'[`\\"\']', value):
+            place = "backticks; use `$(…)`"
+        if "\0" in value:
+            raise ValueError(f"the input {value[:100]!r} contains a NUL byte: use -0 for such a list")
+        if place:
+            raise ValueError(f"the input {value[:100]!r} cannot be quoted safely inside {place}")
+        if self._context == "'" and "'" not in value:
+            return value
+        if self._context in ("'", "$'", '"'):
+            return _CLOSERS[self._context] + quote(value) + self._context
+        return quote(value)
+
+    @property
+    def _context(self) -> str:
+        return self._open[-1] if self._open else ""
+
+    def _take(self, token: str) -> None:
+        context = self._context
+        if token == _CLOSERS.get(context):
+            self._close(self._open.pop())
+        elif context == "#":
+            return
+        elif context in ("'", "$'"):
+            self._add(token)
+        elif token[0] == "\\" and len(token) == 2:
+            self._add(token[1].strip("\n"))
+        elif token[0] == "$" and re.fullmatch(_VARIABLE, token):
+            self.has_operators = True
+            self._add(self._variables.get(token.strip("${}"), UNKNOWN))
+        elif context == '"' and not (token[0] in "$`" and token in _CLOSERS):
+            self._add(token)
+        elif token in _CLOSERS and not (token == "#" and self._word):
+            self._begin(token)
+        elif token[0] in " \t\n;|&<>)":
+            self._separate(token)
+        else:
+            self.has_operators |= token in "*?[{~$$"
+            self._add(token, is_quoted=False)
+
+    def _begin(self, opener: str) -> None:
+        self._open += [opener] * (2 if opener.endswith("((") else 1)
+        self.has_operators |= opener not in "'\""
+        if opener[-1] in "'\"":
+            self._add("")
+        elif opener[0] in "$`":
+            self._add(UNKNOWN)
+        if opener in ("(", "$(", "`"):
+            self._separate(";")
+
+    def _close(self, opener: str) -> None:
+        if opener in ("(", "#"):
+            self._separate(";")
+        elif opener in ("$(", "`"):
+            self._end_word()
+            self._add(UNKNOWN)
+
+    def _separate(self, operator: str) -> None:
+        if self._context in _EVALUATING:
+            return
+        self._end_word()
+        self.has_operators |= operator not in " \t"
+        self._has_here_document |= operator == "<<"
+        if operator[0] in "<>":
+            self._redirection = operator
+        elif operator not in " \t":
+            self._expects_program, self._redirection = True, ""
+
+    def _add(self, text: str, *, is_quoted: bool = True) -> None:
+        self._word = self._word or Word(after=self._redirection)
+        self._word.text += text
+        self._word.pattern += glob.escape(text) if is_quoted else text
+
+    def _end_word(self) -> None:
+        if (word := self._word) is None:
+            return
+        if self._expects_program and not word.after and not _BEFORE_PROGRAM.fullmatch(word.text):
+            word.is_program, self._expects_program = True, False
+        self._words.append(word)
+        self._word, self._redirection = None, ""

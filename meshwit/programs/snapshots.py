@@ -1,0 +1,223 @@
+"""Reads the files that runs get from the caller's folder.
+
+Whatever many runs share is read once, into a **layer**: a blob that each device fetches once. The small files are one
+layer, and so is each named folder and pattern. Single files are read for each run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+import posixpath
+import stat
+import threading
+from collections import ChainMap, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from meshwit.blob import BlobSource, size_text
+from meshwit.programs.folder_listing import FolderListing, Listing
+from meshwit.programs.messages import Content, Entries, Entry, Kind, Packer, Stored, stored
+from meshwit.programs.paths import link_destination, parents
+
+LAYER_FILES_MAX: Final = 20_000
+LAYER_BYTES_MAX: Final = 20 * 10**9
+SIBLINGS_MAX: Final = 32
+"""`beam` also names `beam.inp` and `beam.msh`, unless there are more such files than this."""
+
+
+class NotPortableError(Exception):
+    """A run cannot use a copy of the folder. The message completes "it ..."."""
+
+
+class Layer(NamedTuple):
+    """A stored set of entries, without their contents, and the blobs of its large files."""
+
+    blob: Stored
+    entries: Entries
+    contents: list[Stored]
+
+
+class FolderView(NamedTuple):
+    """What one run sees."""
+
+    layers: list[Layer]
+    files: Entries
+
+    @property
+    def entries(self) -> Mapping[bytes, Entry]:
+        """All entries by path."""
+        return ChainMap(self.files, *(each.entries for each in reversed(self.layers)))
+
+    def contents(self) -> Iterator[Content | None]:
+        """Everything that must reach the device."""
+        for layer in self.layers:
+            yield layer.blob
+            yield from layer.contents
+        yield from (each.content for each in self.files.values())
+
+
+class Snapshot:
+    """One state of a folder. Thread-safe. Raises ValueError or OSError if the folder cannot be listed.
+
+    Args:
+        local: all runs are on this device, so they copy large files straight from the folder.
+        earlier: the previous snapshot, whose blobs are reused.
+
+    Attributes:
+        unlisted: see `SmallFiles`.
+    """
+
+    def __init__(
+        self, folder: Path, store: BlobSource, *, local: bool = False, earlier: Snapshot | None = None
+    ) -> None:
+        self._folder, self._store, self._local = folder, store, local
+        self._listing = FolderListing(folder)
+        self._lock = threading.RLock()
+        self._blobs: dict[tuple[str, int, int], Stored] = earlier._blobs if earlier else {}
+        self._layer = lru_cache(256)(self._read_layer)
+        self._stems = lru_cache(256)(self._list_stems)
+        small = self._listing.small_files()
+        self.unlisted = small.unlisted
+        entries, packer = dict.fromkeys(map(os.fsencode, small.omitted), Entry(Kind.OMITTED)), Packer(store)
+        for path, status in small.sent.items():
+            try:
+                entries[os.fsencode(path)] = self._entry(path, status, packer)
+            except (OSError, NotPortableError):
+                entries[os.fsencode(path)] = Entry(Kind.OMITTED)
+        self._small = self._stored_layer(entries)
+
+    def view(self, paths: Iterable[str], patterns: Sequence[str], append_only: Iterable[str] = ()) -> FolderView:
+        """The small files and what is named. Raises NotPortableError, and OSError if a file cannot be stored."""
+        named: Listing = {}
+        ancestors: Listing = {}
+        missing: list[str] = []
+        for path in paths:
+            for each in (path, *self._siblings(path)):
+                missing += [] if self._follow(each, named, ancestors) else [each]
+        # In `cp a.txt .` and `convert a.png out/a.jpg --dir out`, the folder is a place, not an input.
+        files = [path for path, status in named.items() if not stat.S_ISDIR(status.st_mode)]
+        places = {posixpath.dirname(path) for path in files} | ({"."} if files else set())
+        folders = [glob.escape(path) for path in named.keys() - files - places]
+        with self._lock:
+            layers = [self._layer(each) for each in (*patterns, *sorted(folders))]
+        if reason := next((each for each in layers if isinstance(each, str)), ""):
+            raise NotPortableError(reason)
+        view = FolderView([self._small, *(each for each in layers if isinstance(each, Layer) and each.entries)], {})
+        shared, packer = view.entries, Packer(self._store)
+        for path in append_only:
+            self._follow(path, {}, ancestors)
+            if shared.get(key := os.fsencode(path), Entry(Kind.OMITTED)).kind is Kind.OMITTED:
+                view.files[key] = Entry(Kind.ABSENT)  # the run starts an empty file, and may append it to ours
+        view.files.update({key: Entry(Kind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
+        for path, status in (ancestors | named).items():
+            if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):
+                view.files[key] = self._entry(path, status, packer)
+        return view
+
+    def _follow(self, path: str, found: Listing, ancestors: Listing, depth: int = 0) -> bool:
+        """Add a path if it exists, with the folders and links that lead to it."""
+        for part in (*map(os.fsdecode, parents(os.fsencode(path))), path):
+            try:
+                status = os.lstat(os.path.join(self._folder, part))
+            except (OSError, ValueError):
+                return False
+            if stat.S_ISLNK(status.st_mode):
+                ancestors[part] = status
+                destination = os.fsdecode(self._link(part)[1]) + path[len(part) :]
+                if depth < 16:
+                    self._follow(posixpath.normpath(destination), found, ancestors, depth + 1)
+                return True
+            (found if part == path else ancestors)[part] = status
+        return True
+
+    def _link(self, path: str) -> tuple[bytes, bytes]:
+        target = os.fsencode(os.readlink(self._folder / path))
+        if (destination := link_destination(os.fsencode(path), target)) is None:
+            raise NotPortableError(f"uses {path}, a link out of the folder")
+        return target, destination
+
+    def _siblings(self, path: str) -> list[str]:
+        found = self._stems(posixpath.dirname(path) or ".").get(path, [])
+        return found if len(found) <= SIBLINGS_MAX else []
+
+    def _list_stems(self, folder: str) -> dict[str, list[str]]:
+        stems = defaultdict(list)
+        with contextlib.suppress(OSError, ValueError):
+            for path, status in self._listing.children(folder).items():
+                stem, extension = posixpath.splitext(path)
+                while extension and stat.S_ISREG(status.st_mode):
+                    stems[stem].append(path)
+                    stem, extension = posixpath.splitext(stem)
+        return stems
+
+    def _read_layer(self, pattern: str) -> Layer | str:
+        """All that matches a pattern, with the contents of folders; or why that cannot be sent."""
+        listing: Listing = {}
+        size, packer = 0, Packer(self._store)
+        try:
+            for path, status in self._matches(pattern):
+                size += 0 if path in listing else status.st_size
+                listing[path] = status
+                if len(listing) > LAYER_FILES_MAX or size > LAYER_BYTES_MAX:
+                    return (
+                        f"uses {pattern}, which has more than {LAYER_FILES_MAX:,} files or {size_text(LAYER_BYTES_MAX)}"
+                    )
+            listing.pop(".", None)
+            entries = {
+                key: self._entry(path, status, packer)
+                for path, status in listing.items()
+                if not is_current(self._small.entries.get(key := os.fsencode(path)), status)
+            }
+        except NotPortableError as reason:
+            return str(reason)
+        return self._stored_layer(entries)
+
+    def _matches(self, pattern: str) -> Iterator[tuple[str, os.stat_result]]:
+        for match in glob.iglob(pattern, root_dir=self._folder, recursive=True):
+            found: Listing = {}
+            ancestors: Listing = {}
+            self._follow(posixpath.normpath(match.replace(os.sep, "/")), found, ancestors)
+            yield from (ancestors | found).items()
+            for path, status in found.items():
+                yield from self._listing.tree(path) if stat.S_ISDIR(status.st_mode) else ()
+
+    def _stored_layer(self, entries: Entries) -> Layer:
+        contents = [each.content for each in entries.values() if isinstance(each.content, Stored)]
+        versions = {path: msgspec.structs.replace(each, content=b"") for path, each in entries.items()}
+        return Layer(stored(self._store.put(msgspec.msgpack.encode(entries))), versions, contents)
+
+    def _entry(self, path: str, status: os.stat_result, packer: Packer) -> Entry:
+        mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
+        if stat.S_ISDIR(status.st_mode):
+            return Entry(Kind.FOLDER, mode=mode)
+        if stat.S_ISLNK(status.st_mode):
+            return Entry(Kind.LINK, self._link(path)[0], mode, *version)
+        if not stat.S_ISREG(status.st_mode):
+            raise NotPortableError(f"uses {path}, which is not a regular file")
+        if packer.reserve(status.st_size):
+            return Entry(Kind.FILE, (self._folder / path).read_bytes(), mode, *version)
+        return Entry(Kind.FILE, None if self._local else self._blob(path, version), mode, *version)
+
+    def _blob(self, path: str, version: tuple[int, int]) -> Stored:
+        with self._lock:
+            with contextlib.suppress(KeyError, FileNotFoundError):  # new, or evicted since
+                self._store.path(self._blobs[path, *version].bind(self._store))
+                return self._blobs[path, *version]
+            blob = self._blobs[path, *version] = stored(self._store.put_file(self._folder / path))
+            return blob
+
+
+def is_current(entry: Entry | None, status: os.stat_result | None) -> bool:
+    """True if a path is still as a run saw it."""
+    if entry is None or entry.kind in (Kind.ABSENT, Kind.OMITTED):
+        return status is None
+    if status is None or stat.S_ISDIR(status.st_mode) != (entry.kind is Kind.FOLDER):
+        return False
+    version = status.st_size, status.st_mtime_ns, status.st_mode & 0o777
+    return entry.kind is Kind.FOLDER or (entry.size, entry.modified_ns, entry.mode) == version

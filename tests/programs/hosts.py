@@ -1,0 +1,62 @@
+"""Runs shell lines that use `meshwit each`, on one device or in a mesh without a shared disk."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
+
+
+@contextlib.contextmanager
+def own_devices(count, folder, *options, prepare=lambda made: None):
+    """Devices of one person. Only the first one sees `folder / "work"`."""
+    (folder / "work").mkdir()
+    with devices(count, folder) as (_, made):
+        for each in made[1:]:
+            each.hidden = folder / "work"
+        prepare(made)
+        open_mesh(made, *options)
+        for each in made[1:]:
+            made[0].tell("mine", each.name)
+            each.tell("mine", "d0")
+            wait_for(lambda e=each: made[0].peers()[e.name]["own"] and e.peers()["d0"]["own"], "one owner", *made)
+        yield made
+
+
+class Shell:
+    """A folder in which `each` stands for `meshwit each` with some options."""
+
+    def __init__(self, folder, device=None, each="meshwit each"):
+        self.folder, self._device, self._each = folder, device, each
+        folder.mkdir(exist_ok=True)
+
+    def start(self, line):
+        beside = self.folder.parent
+        alone = {"MESHWIT_HOME": f"{beside}/home", "XDG_CACHE_HOME": f"{beside}/cache", "PYTHONPATH": str(ROOT)}
+        environment = self._device.environment if self._device else os.environ | alone
+        environment |= {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", "LC_ALL": "C"}
+        arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
+        popen = self._device.host.popen if self._device else subprocess.Popen
+        pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        return popen(arguments, cwd=self.folder, env=environment, errors="surrogateescape", **pipes)
+
+    def __call__(self, line, code=0):
+        return self.finish(self.start(line), code)
+
+    def finish(self, process, code=0):
+        out, err = process.communicate(timeout=600)
+        assert code in (None, process.returncode), f"{process.returncode}: {out}{err}"
+        return subprocess.CompletedProcess(process.args, process.returncode, out, err)
+
+    def files(self):
+        """The content of each file, the target of each link, and None for each folder."""
+        return {
+            each.relative_to(self.folder).as_posix(): (
+                each.readlink() if each.is_symlink() else each.read_bytes() if each.is_file() else None
+            )
+            for each in self.folder.rglob("*")
+        }

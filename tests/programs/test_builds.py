@@ -1,0 +1,80 @@
+"""`meshwit-cc` gives what the compiler gives."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from meshwit.client.builds.compiler_arguments import UnusualCommandError, parse_compilation
+from tests.mesh.devices import wait_for
+
+SOURCES = {
+    "a.h": "#define TWICE(x) ((x) + (x))\n",
+    "a.c": '#include <stdio.h>\n#include "a.h"\nint main(void) {   int unused; printf(__FILE__ "%d", TWICE(N)); }\n',
+    "b.cpp": "#include <cstdlib>\ntemplate <class T> T f(T x) { return std::abs(x); }\nint g(int x) { return f(x); }\n",
+    "pop.c": 'enum {A};\n#define A 1\n#pragma push_macro("A")\n#undef A\n#pragma pop_macro("A")\nint a = A;\n',
+    "omp.c": "void f(int *a) {\n#pragma omp parallel for\nfor (int i = 0; i < N; i++) a[i] = i; }\n",
+    "bad.c": "int x = ;\n",
+}
+ELSEWHERE = "export MESHWIT_CC_REQUIRES='not home'; "
+
+
+def summary(device, shell):
+    def ended():
+        return [each for each in device.get("jobs") if shell.folder.name in each["name"] and each["state"] != "running"]
+
+    return device.tell("logs", wait_for(ended, "the build ends", device)[0]["id"])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("compiler", ["gcc", "clang"])
+def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compiler):
+    if not shutil.which(compiler):
+        pytest.skip(f"needs {compiler}")
+    for name, text in SOURCES.items():
+        (elsewhere.folder / name).write_text(text)
+    build = """for f in *.c*; do $CC -O2 -Wall -fopenmp -DN=21 -MMD -c $f; echo $?; done
+        $CC -march=native -c pop.c -o native.o; $CC -g -DN=1 -c a.c -o g.o; objdump -WL g.o | grep '^a.c  '; strip -g g.o"""
+    local, files = elsewhere(f"CC={compiler}; {build}"), elsewhere.files()
+    done = elsewhere(f"{ELSEWHERE}rm *.o *.d; CC='meshwit-cc {compiler}'; {build}")
+    assert elsewhere.files() == files and done.stdout == local.stdout
+    messages = [[line for line in each.stderr.splitlines() if ".c:" in line] for each in (local, done)]
+    assert messages[0] == messages[1] and "unused" in done.stderr
+    log = summary(pair[0], elsewhere)
+    assert "5 on d1" in log and "2 fell back" in log and "1: the option -march=native" in log, log
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("cmake"), reason="needs cmake")
+def test_cmake_uses_the_launcher_and_another_compiler_is_refused(elsewhere, pair):
+    project = "project(p C)\nadd_definitions(-DN=21)\nadd_executable(a a.c)\n"
+    other = '#!/bin/sh\nexec /usr/bin/gcc -DOTHER "$@"\n'
+    for name, text in (SOURCES | {"CMakeLists.txt": project, "gcc": other}).items():
+        (elsewhere.folder / name).write_text(text)
+    line = "cmake -DCMAKE_C_COMPILER_LAUNCHER=meshwit-cc . && make && chmod +x gcc && meshwit-cc ./gcc -c pop.c && ./a"
+    assert elsewhere(ELSEWHERE + line).stdout.endswith("a.c42")
+    log = summary(pair[0], elsewhere)
+    assert "1 on d1" in log and "1 fell back" in log and "pop.o" in elsewhere.files(), log
+
+
+@pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+def test_without_a_peer_it_compiles_here(alone):
+    alone("echo 'int x;' > a.c; meshwit-cc gcc -c a.c; gcc -c a.c -o b.o; cmp a.o b.o")
+    assert "absent-cc" in alone("meshwit-cc absent-cc -c a.c", 127).stderr
+
+
+def test_the_launcher_imports_next_to_nothing():
+    code = "import sys; before = set(sys.modules); import meshwit.cc; print(*set(sys.modules) - before)"
+    imported = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+    assert len(imported) < 15 and not imported & {"typing", "re", "socket"}
+
+
+@pytest.mark.parametrize(
+    "words", ["a.c b.c", "@list", "a.S", "a.c --coverage", "a.c -fprofile-use", "a.c -Wa,-a=x", "-"]
+)
+def test_unusual_commands_stay_here(words):
+    with pytest.raises(UnusualCommandError):
+        parse_compilation(["gcc", "-c", *words.split()])

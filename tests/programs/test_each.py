@@ -1,0 +1,187 @@
+"""Studies, real programs and failures, through the command line, scripts and Python."""
+
+from __future__ import annotations
+
+import csv
+import json
+import shutil
+import signal
+
+import psutil
+import pytest
+
+from meshwit.client.each.study_inputs import table_source
+from meshwit.programs.studies import grid_values
+from tests.mesh.devices import ROOT, wait_for
+from tests.netlab import command, require_netlab
+from tests.programs.hosts import Shell, own_devices
+
+long = pytest.mark.long
+
+
+def needs(program):
+    return pytest.mark.skipif(not shutil.which(program), reason=f"needs {program}")
+
+
+def rows(shell):
+    return list(csv.DictReader(shell.files()["results.csv"].decode().splitlines()))
+
+
+def sleeping(seconds):
+    return [each for each in psutil.process_iter(["cmdline"]) if each.info["cmdline"] == ["sleep", seconds]]
+
+
+def test_ranges_are_exact():
+    assert grid_values("0:0.3:0.1,a,20:10:-10") == ["0", "0.1", "0.2", "0.3", "a", "20", "10"]
+    for wrong in ("1:0", "0:1:0", "0:1e99"):
+        with pytest.raises(ValueError, match="must have"):
+            grid_values(wrong)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"id,x,n\n007,1.50,a b\n008,2.25,c\n", "Runs\r\n\r\nid;x;n\r\n007;1,50;a b\r\n;;\r\n008;2,25;c".encode("utf-16")],
+)
+def test_a_table_gives_its_cells_as_typed(tmp_path, data):
+    (tmp_path / "t.csv").write_bytes(data)
+    assert table_source(tmp_path / "t.csv", print)[:2] == (
+        [["007", "1.50", "a b"], ["008", "2.25", "c"]],
+        ["id", "x", "n"],
+    )
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("--sshlogin a echo ::: 1", "--sshlogin is not supported"), ("echo '{= 1 =}' ::: 1", "Perl"),
+        ("echo :::: gone", "gone: No such file"), ("--with gone echo ::: 1", "no file or folder gone"),
+        ("--resume echo ::: 1", "--joblog"), ("--requires 'a >' echo ::: 1", "a >"),
+    ],
+)  # fmt: skip
+def test_wrong_usage_is_named(alone, line, message):
+    assert message in alone(f"each {line}", 255).stderr
+
+
+@long
+def test_a_study_resumes_from_its_table(elsewhere):
+    line = "--grid a=1,2 b=0:1 --collect 'sum== (.+)' 'echo = $(({a} + {b})); echo {#} >> log; test -e ok -o {a} = 1'"
+    elsewhere(f"each {line}", 2)
+    elsewhere(f"touch ok; each --resume-failed {line}")
+    assert [(each["sum"], each["exit_code"], each["device"]) for each in rows(elsewhere)] == [
+        (n, "0", "d1") for n in "1223"
+    ]
+    assert elsewhere("sort log | xargs").stdout == "1 2 3 3 4 4\n"
+
+
+@long
+@needs("ccx")
+def test_calculix_agrees_with_beam_theory(elsewhere):
+    shutil.copytree(ROOT / "examples" / "beam", elsewhere.folder, dirs_exist_ok=True)
+    done = elsewhere("each --grid height=20,40 load=100,200 --collect 'mm=deflection (.+)' ./solve.sh {height} {load}")
+    expected = [4 * load * 1000**3 / (210_000 * 20 * height**3) for height in (20, 40) for load in (100, 200)]
+    assert [float(each["mm"]) for each in rows(elsewhere)] == pytest.approx(expected, rel=0.03)
+    assert "beam-40-200.frd" in elsewhere.files() and "conflict" not in done.stderr
+
+
+@long
+@needs("ffmpeg")
+def test_ffmpeg_converts_clips(elsewhere):
+    elsewhere(
+        "ffmpeg -f lavfi -i testsrc=d=0.4 -c:v rawvideo a.mov; cp a.mov 'b $c.mov'; ffmpeg -i a.mov -crf 28 ref.mp4"
+    )
+    elsewhere("meshwit each --requires 'ffmpeg>=4 and not home' ffmpeg -i {} -crf 28 {.}.mp4 ::: *.mov")
+    files = elsewhere.files()
+    assert files["a.mp4"] == files["b $c.mp4"] == files["ref.mp4"]
+    assert "ffmpeg" in elsewhere("meshwit each --requires 'ffmpeg>=999' true ::: 1", 255).stderr
+
+
+@long
+def test_scripts_and_python_run_programs_elsewhere(elsewhere):
+    (elsewhere.folder / "a.wit").write_text("""
+        Job:Main() {
+            Program.Run("seq 400000 > big");
+            MapCollection:rows = Grid.ForEach(n in [1, 2], ProcessingOptions(Requires: "not home"))
+                => Program.Run("tail -n {n} big | tee {n}.out", Map(n: n), collect: Map(last: "[0-9]+"));
+            Table.Write("results.csv", rows);
+        }""")
+    elsewhere("meshwit run a.wit")
+    assert [(each["n"], each["last"], each["device"]) for each in rows(elsewhere)] == [
+        (n, "400000", "d1") for n in "12"
+    ]
+    call = "meshwit.each(['cat', '{}'], ['2.out', 'gone'], requires='not home')"
+    found = json.loads(elsewhere(f'python -c "import json, meshwit; print(json.dumps({call}))"').stdout)
+    assert [(each["stdout"], each["exit_code"], each["device"]) for each in found] == [
+        ("399999\n400000\n", 0, "d1"),
+        ("", 1, "d1"),
+    ]
+
+
+@long
+def test_what_only_this_device_has_runs_here(elsewhere):
+    done = elsewhere("echo x > ../outer; meshwit each cat ::: ../outer")
+    assert done.stdout == "x\n" and "ran in place on this device: run 1 uses ../outer, outside" in done.stderr
+    done = elsewhere(
+        "mkdir ../bin; cp /bin/sleep ../bin/nap; PATH=$PWD/../bin:$PATH meshwit each nap ::: .5 .5 .5 .5 .5"
+    )
+    assert "5 on d0" in done.stderr and "d1 is left out" in done.stderr and "nap" in done.stderr
+
+
+@long
+def test_a_detached_job_is_listed_and_logged(elsewhere, pair):
+    job = elsewhere("each --detach 'echo said {}; touch {}; exit {}' ::: 0 3").stdout.strip()
+    wait_for(lambda: pair[0].job(job).get("state") == "completed", "the job ends", *pair)
+    assert [pair[0].job(job)[key] for key in ("done", "total", "failed")] == [2, 2, 1]
+    log = pair[0].tell("logs", job)
+    assert "said 3" in log and "run 2: exit code 3" in log and set(elsewhere.files()) == {"0", "3"}
+
+
+@long
+def test_ctrl_c_keeps_finished_runs_only(elsewhere):
+    process = elsewhere.start("exec each 'touch {}; sleep {}' ::: 0 601")
+    wait_for(lambda: elsewhere.files().keys() == {"0"} and sleeping("601"), "one has ended, and one runs")
+    process.send_signal(signal.SIGINT)
+    assert "interrupted" in elsewhere.finish(process, 130).stderr and set(elsewhere.files()) == {"0"}
+    wait_for(lambda: not sleeping("601"), "the program is killed")
+
+
+@long
+def test_programs_that_fork_hang_or_want_a_terminal(elsewhere):
+    lines = "'sleep 602 & touch a' 'trap \"\" TERM; setsid sleep 602 & touch b; sleep 602' 'read x < /dev/tty'"
+    errors = elsewhere(f"each --timeout 2 ::: {lines}", 2).stderr
+    assert "left running were killed" in errors and "timed out after 2 s" in errors and "/dev/tty" in errors
+    assert set(elsewhere.files()) == {"a"}
+    wait_for(lambda: not sleeping("602"), "all are killed")
+
+
+@long
+def test_a_gigabyte_of_output_needs_little_memory(elsewhere):
+    assert elsewhere("ulimit -d 600000; each 'yes | head -c' ::: 1000000000 | wc -c").stdout == "1000000000\n"
+
+
+@long
+def test_a_full_disk_at_home_changes_nothing(elsewhere):
+    command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(elsewhere.folder))
+    try:
+        done = elsewhere("echo old | tee a b; each 'echo new > a; rm b; seq {} > c' ::: 400000", 1)
+        assert "No space left" in done.stderr and elsewhere.files() == {"a": b"old\n", "b": b"old\n"}
+    finally:
+        command("umount", "--lazy", str(elsewhere.folder))
+
+
+@long
+def test_killed_peers_lose_and_repeat_nothing(tmp_path):
+    require_netlab()
+    with own_devices(2, tmp_path) as made:
+        shell = Shell(tmp_path / "work", made[0])
+        line = "seq 40 | each --joblog j --resume 'echo {} >> log; sleep 0.3'"
+        process, log = shell.start(line), shell.folder / "j"
+        wait_for(lambda: log.exists() and "d1" in log.read_text(), "the other device works")
+        made[1].kill()
+        shell.finish(process)
+        process = shell.start(line := line.replace("40", "70"))
+        wait_for(lambda: log.read_text().count("\n") > 42, "the second job runs")
+        made[0].kill()
+        assert "peer" in shell.finish(process, 255).stderr
+        shell(line.replace("each", "each --here"))
+        shell("sort -n log | diff - <(seq 70)")
