@@ -17,9 +17,9 @@ from meshwit.blob import BlobSource
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds, function_variable
-from meshwit.programs.messages import Entry, Packed, Packer, RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import ContentPacker, Packed, PathEntry, RunReply, RunRequest, pack, unpack
 from meshwit.programs.paths import shown
-from meshwit.programs.snapshots import FolderView, NotPortableError, Snapshot
+from meshwit.programs.snapshots import FolderSnapshot, FolderView, NotPortableError
 from meshwit.system import SYSTEM
 
 _CHANGES_OUTPUT: Final = re.compile(r"LANG|LC_\w+|TZ")
@@ -27,7 +27,7 @@ _OF_DEVICE: Final = frozenset({"PATH", "HOME", "PWD", "HOSTNAME", "TMPDIR", "_"}
 _MISSED_SHOWN: Final = 3
 
 
-class RunOptions(NamedTuple):
+class CommandOptions(NamedTuple):
     """How commands run.
 
     Attributes:
@@ -51,7 +51,7 @@ class PreparedRun(NamedTuple):
     """
 
     packed: Packed
-    seen: Mapping[bytes, Entry]
+    seen: Mapping[bytes, PathEntry]
     in_place: bool
     why_in_place: str
 
@@ -61,7 +61,7 @@ class CallerFolder:
 
     Args:
         environment: the caller's variables.
-        local: see `Snapshot`.
+        local: see `FolderSnapshot`.
     """
 
     def __init__(self, folder: Path, store: BlobSource, environment: Mapping[str, str], *, local: bool = False) -> None:
@@ -69,7 +69,7 @@ class CallerFolder:
         self._locale = {name: value for name, value in environment.items() if _CHANGES_OUTPUT.fullmatch(name)}
         self._umask = SYSTEM.umask()
         self._lock = threading.Lock()
-        self._snapshot: Snapshot | None = None
+        self._snapshot: FolderSnapshot | None = None
         self._is_stale = False
         self._taken: set[bytes] = set()
 
@@ -84,7 +84,13 @@ class CallerFolder:
         self._taken.clear()
 
     def prepare(
-        self, command: str, values: Sequence[str], options: RunOptions, stdin: bytes = b"", *, is_last_try: bool = True
+        self,
+        command: str,
+        values: Sequence[str],
+        options: CommandOptions,
+        stdin: bytes = b"",
+        *,
+        is_last_try: bool = True,
     ) -> PreparedRun:
         """Read what a command needs. Raises ValueError or OSError."""
         needs = CommandNeeds(command, self._folder, self._environment, values)
@@ -101,7 +107,7 @@ class CallerFolder:
             variables |= {name: self._environment[name]} if name in self._environment else {}
         request = RunRequest(
             os.fsencode(command), [each.blob for each in view.layers], view.files,
-            [os.fsencode(each) for each in needs.append_only], Packer(self._store).data(stdin),
+            [os.fsencode(each) for each in needs.append_only], ContentPacker(self._store).data(stdin),
             {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}, self._umask,
             os.fsencode(self._folder) if in_place or self._local else b"", in_place, options.timeout_s, is_last_try,
             [needs.program] if needs.program else [],
@@ -127,7 +133,7 @@ class CallerFolder:
             warnings.append(ActivityWarning("file-not-sent", f"it accessed files that were not sent: {names}{more}"))
         if reply.left_processes:
             warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
-        changes = {path: Entry(each.kind) for path, each in reply.changes.items()}
+        changes = {path: PathEntry(each.kind) for path, each in reply.changes.items()}
         return msgspec.structs.replace(reply, changes=changes), warnings
 
     def _view(self, needs: CommandNeeds, include: Sequence[str]) -> FolderView:
@@ -137,7 +143,7 @@ class CallerFolder:
             raise NotPortableError(f"uses {needs.outside}, {'an absolute path' if is_inside else 'outside the folder'}")
         with self._lock:
             if self._snapshot is None or self._is_stale:
-                self._snapshot = Snapshot(self._folder, self._store, local=self._local, earlier=self._snapshot)
+                self._snapshot = FolderSnapshot(self._folder, self._store, local=self._local, earlier=self._snapshot)
                 self._is_stale = False
             snapshot = self._snapshot
         return snapshot.view(needs.paths, patterns, needs.append_only)

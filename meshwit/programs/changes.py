@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from meshwit.blob import BlobSource
-from meshwit.programs.messages import Entries, Entry, Kind, content_size, open_content
+from meshwit.programs.messages import Entries, EntryKind, PathEntry, content_size, open_content
 from meshwit.programs.paths import below, link_destination, parents, shown, starts_with
 from meshwit.programs.snapshots import is_current
 from meshwit.system import SYSTEM
@@ -37,7 +37,7 @@ class ChangeSet:
         folder: Path,
         store: BlobSource,
         changes: Entries,
-        seen: Mapping[bytes, Entry],
+        seen: Mapping[bytes, PathEntry],
         taken: set[bytes],
         label: str,
     ) -> None:
@@ -59,7 +59,7 @@ class ChangeSet:
                     if file is not None:
                         self._commit(path, entry, file)
                 for path, entry in changes:
-                    if entry.kind is Kind.ABSENT:
+                    if entry.kind is EntryKind.ABSENT:
                         self._delete(path)
                 self._undo.pop_all()
         except OverflowError:
@@ -69,37 +69,39 @@ class ChangeSet:
                 file.unlink()
         for path, entry in reversed(changes):
             self._finish_folder(path, entry)
-        self._taken.update(path for path, entry in changes if entry.kind in (Kind.FILE, Kind.LINK))
+        self._taken.update(path for path, entry in changes if entry.kind in (EntryKind.FILE, EntryKind.LINK))
         return self._conflicts
 
-    def _check(self, path: bytes, entry: Entry) -> None:
+    def _check(self, path: bytes, entry: PathEntry) -> None:
         below(self._folder, path)
-        if entry.kind is Kind.OMITTED or entry.content is None:
+        if entry.kind is EntryKind.OMITTED or entry.content is None:
             raise ValueError(f"{shown(path)} has no content")
-        if entry.kind is Kind.LINK and not (isinstance(entry.content, bytes) and link_destination(path, entry.content)):
+        if entry.kind is EntryKind.LINK and not (
+            isinstance(entry.content, bytes) and link_destination(path, entry.content)
+        ):
             raise ValueError(f"{shown(path)} is a link out of the folder")
         for parent in parents(path):
             status, seen, changed = self._status(parent), self._seen.get(parent), self._changes.get(parent)
-            if changed and changed.kind not in (Kind.FOLDER, Kind.ABSENT):
+            if changed and changed.kind not in (EntryKind.FOLDER, EntryKind.ABSENT):
                 raise ValueError(f"it replaced the folder {shown(parent)} with a file")
             if status and (stat.S_ISLNK(status.st_mode) or getattr(status, "st_reparse_tag", 0) & 0x20000000):
                 raise ValueError(f"{shown(parent)} is a link")  # the bit marks junctions
             is_hidden = parent.rpartition(b"/")[2].startswith(b".")
-            if status and is_hidden and parent not in self._taken and not (seen and seen.kind is Kind.FOLDER):
+            if status and is_hidden and parent not in self._taken and not (seen and seen.kind is EntryKind.FOLDER):
                 raise ValueError(f"it wrote into {shown(parent)}, which was not sent: add it with --with")
 
-    def _stage(self, path: bytes, entry: Entry) -> Path | None:
-        if entry.kind is Kind.ABSENT:
+    def _stage(self, path: bytes, entry: PathEntry) -> Path | None:
+        if entry.kind is EntryKind.ABSENT:
             return None
-        for folder in (*parents(path), *([path] if entry.kind is Kind.FOLDER else [])):
+        for folder in (*parents(path), *([path] if entry.kind is EntryKind.FOLDER else [])):
             self._make_folder(folder)
-        if entry.kind is Kind.FOLDER:
+        if entry.kind is EntryKind.FOLDER:
             return None
         file = self._hidden_beside(path)
         self._undo.callback(file.unlink, missing_ok=True)
         assert entry.content is not None
         with open_content(entry.content, self._store) as content:
-            if entry.kind is Kind.LINK:
+            if entry.kind is EntryKind.LINK:
                 file.symlink_to(os.fsdecode(content.read()))
                 return file
             with file.open("xb") as copy:
@@ -120,11 +122,11 @@ class ChangeSet:
         self._undo.callback(folder.rmdir)
         self._taken.add(path)
 
-    def _commit(self, path: bytes, entry: Entry, staged: Path) -> None:
+    def _commit(self, path: bytes, entry: PathEntry, staged: Path) -> None:
         target, status, seen = below(self._folder, path), self._status(path), self._seen.get(path)
-        was_sent = seen is not None and seen.kind is not Kind.OMITTED
+        was_sent = seen is not None and seen.kind is not EntryKind.OMITTED
         is_file = status is not None and stat.S_ISREG(status.st_mode)
-        if entry.kind is Kind.APPENDED and status and is_file and was_sent:
+        if entry.kind is EntryKind.APPENDED and status and is_file and was_sent:
             with staged.open("rb") as addition:
                 self._undo.callback(_cut, target, status)
                 with target.open("ab") as file:
@@ -134,7 +136,7 @@ class ChangeSet:
             self._undo.callback(target.unlink, missing_ok=True)
         elif is_current(seen, status) and path not in self._taken and not stat.S_ISDIR(status.st_mode):
             self._set_aside(path, keep_name=is_file)
-        elif is_file and entry.kind is Kind.FILE and _has_content(target, status, entry, self._store):
+        elif is_file and entry.kind is EntryKind.FILE and _has_content(target, status, entry, self._store):
             return
         else:
             target = self._conflict_name(target)
@@ -153,14 +155,14 @@ class ChangeSet:
         else:
             self._conflicts.append(f"{shown(path)} changed while it ran, so it is not deleted")
 
-    def _finish_folder(self, path: bytes, entry: Entry) -> None:
+    def _finish_folder(self, path: bytes, entry: PathEntry) -> None:
         status, seen = self._status(path), self._seen.get(path)
         if not (status and stat.S_ISDIR(status.st_mode) and (is_current(seen, status) or path in self._taken)):
             return
         try:
-            if entry.kind is Kind.ABSENT:
+            if entry.kind is EntryKind.ABSENT:
                 below(self._folder, path).rmdir()
-            elif entry.kind is Kind.FOLDER:
+            elif entry.kind is EntryKind.FOLDER:
                 below(self._folder, path).chmod(entry.mode | 0o700)
         except OSError as reason:
             self._conflicts.append(f"the folder {shown(path)} is kept as it is: {reason.strerror}")
@@ -201,7 +203,7 @@ def _cut(file: Path, before: os.stat_result) -> None:
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-def _has_content(file: Path, status: os.stat_result, entry: Entry, store: BlobSource) -> bool:
+def _has_content(file: Path, status: os.stat_result, entry: PathEntry, store: BlobSource) -> bool:
     if entry.content is None or content_size(entry.content) != status.st_size:
         return False
     with file.open("rb") as old, open_content(entry.content, store) as new:

@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource
-from meshwit.programs.messages import Packed, Packer, RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import ContentPacker, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.process import run_process, shell_arguments
 from meshwit.programs.workspace import KeptWorkspace, Workspace
 
@@ -35,7 +35,7 @@ _LOCALE: Final = re.compile(r"LANG|LC_\w+")
 _workspace: Final = KeptWorkspace()
 
 
-class Host(NamedTuple):
+class RunHost(NamedTuple):
     """The device of a run.
 
     Attributes:
@@ -51,7 +51,7 @@ class Host(NamedTuple):
     variables: Mapping[str, str]
 
 
-def execute(packed: Any, host: Host, *, log: bool = True) -> tuple[RunReply, Packed]:
+def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, Packed]:
     """Run a request, and return the reply, also packed. Raises OSError or ValueError if it cannot start here."""
     request = unpack(packed, RunRequest)
     environment = _environment(request, host)
@@ -60,12 +60,12 @@ def execute(packed: Any, host: Host, *, log: bool = True) -> tuple[RunReply, Pac
         if not request.in_place:
             workspace.lay_out(request.layers, request.files, request.folder)
         reply = _run(request, workspace, environment, host)
-        reply = _with_outputs(reply, request, workspace, Packer(host.store), log=log)
+        reply = _with_outputs(reply, request, workspace, ContentPacker(host.store), log=log)
     contents = [reply.stdout, reply.stderr, *(each.content for each in reply.changes.values())]
     return reply, pack(reply, contents, host.store)
 
 
-def _environment(request: RunRequest, host: Host) -> dict[str, str]:
+def _environment(request: RunRequest, host: RunHost) -> dict[str, str]:
     own = dict(os.environ)
     if not host.is_home:
         variables = {name: value for name, value in own.items() if not _LOCALE.fullmatch(name)}
@@ -81,7 +81,7 @@ def _environment(request: RunRequest, host: Host) -> dict[str, str]:
     return variables | {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}
 
 
-def _check_device(request: RunRequest, host: Host, search_path: str | None) -> None:
+def _check_device(request: RunRequest, host: RunHost, search_path: str | None) -> None:
     if not host.is_home:
         if request.folder or request.in_place:
             raise PermissionError("the run needs the caller's device")
@@ -104,7 +104,7 @@ def _probed(command: str, search_path: str | None, _period: int) -> bytes:
     return subprocess.run(arguments, env=environment, input=b"", capture_output=True).stdout
 
 
-def _run(request: RunRequest, workspace: Workspace, environment: dict[str, str], host: Host) -> RunReply:
+def _run(request: RunRequest, workspace: Workspace, environment: dict[str, str], host: RunHost) -> RunReply:
     arguments = shell_arguments(os.fsdecode(request.command), environment.get("PATH"))
     folder = Path(os.fsdecode(request.folder)) if request.in_place else workspace.folder
     stdin = Path(os.devnull)
@@ -125,7 +125,9 @@ def _run(request: RunRequest, workspace: Workspace, environment: dict[str, str],
     return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
 
 
-def _with_outputs(reply: RunReply, request: RunRequest, workspace: Workspace, packer: Packer, *, log: bool) -> RunReply:
+def _with_outputs(
+    reply: RunReply, request: RunRequest, workspace: Workspace, packer: ContentPacker, *, log: bool
+) -> RunReply:
     try:
         if shutil.disk_usage(workspace.private).free < FULL_BYTES:
             reply = reply.failed("the disk is full")

@@ -21,7 +21,7 @@ INLINE_BYTES_MAX: Final = 8 * 1024 * 1024
 """Further files of one message become blobs, however small."""
 
 
-class Stored(msgspec.Struct, frozen=True, array_like=True):
+class StoredContent(msgspec.Struct, frozen=True, array_like=True):
     """A reference to a blob."""
 
     hash: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
@@ -32,12 +32,12 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
         return Blob(self.hash, self.size, "application/octet-stream", store)
 
 
-Content: TypeAlias = bytes | Stored
+Content: TypeAlias = bytes | StoredContent
 Packed: TypeAlias = tuple[bytes, list[Blob]]
 """An encoded message, and the blobs that the mesh must deliver with it."""
 
 
-class Kind(enum.IntEnum):
+class EntryKind(enum.IntEnum):
     """What a path is, or what a run did to it."""
 
     FILE = 0
@@ -50,7 +50,7 @@ class Kind(enum.IntEnum):
     """The content was added to the end of the file."""
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True):
+class PathEntry(msgspec.Struct, frozen=True, array_like=True):
     """The state of one path.
 
     Attributes:
@@ -58,14 +58,14 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
         modified_ns: 0 in a result for the current time, since the clocks of devices differ.
     """
 
-    kind: Kind
+    kind: EntryKind
     content: Content | None = b""
     mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)] = 0o755
     size: int = 0
     modified_ns: int = 0
 
 
-Entries: TypeAlias = dict[bytes, Entry]
+Entries: TypeAlias = dict[bytes, PathEntry]
 
 
 class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -84,7 +84,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     command: bytes
-    layers: list[Stored] = []
+    layers: list[StoredContent] = []
     files: Entries = {}
     append_only: list[bytes] = []
     stdin: Content = b""
@@ -137,7 +137,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.structs.replace(self, exit_code=-1, error=error, changes={})
 
 
-class Packer:
+class ContentPacker:
     """Collects the contents of one message: small ones inline, the others as blobs."""
 
     def __init__(self, store: BlobSource) -> None:
@@ -162,14 +162,14 @@ class Packer:
         return data if self.reserve(len(data)) else stored(self._store.put(data))
 
 
-def stored(blob: Blob) -> Stored:
+def stored(blob: Blob) -> StoredContent:
     """The reference to a blob."""
-    return Stored(blob.hash, blob.size)
+    return StoredContent(blob.hash, blob.size)
 
 
 def pack(message: RunRequest | RunReply, contents: Iterable[Content | None], store: BlobSource) -> Packed:
     """Encode a message that refers to these contents."""
-    blobs = dict.fromkeys(each for each in contents if isinstance(each, Stored))
+    blobs = dict.fromkeys(each for each in contents if isinstance(each, StoredContent))
     return msgspec.msgpack.encode(message), [each.bind(store) for each in blobs]
 
 

@@ -22,7 +22,7 @@ LINGER_S: Final = 3.0
 """Time for processes that outlive the shell, such as those of `> >(gzip > log.gz)`."""
 
 
-class Ended(NamedTuple):
+class ProcessEnd(NamedTuple):
     """How a process ended; `code` is negative for a signal."""
 
     code: int
@@ -50,7 +50,7 @@ def shell_arguments(command: str, search_path: str | None) -> list[str]:
 def run_process(
     arguments: Sequence[str], folder: Path, environment: Mapping[str, str], streams: Sequence[IO[bytes]],
     timeout_s: float | None,
-) -> Ended:  # fmt: skip
+) -> ProcessEnd:  # fmt: skip
     """Run a process with these standard streams until it ends. Raises OSError if it cannot start."""
     timed_out = threading.Event()
     with contextlib.ExitStack() as stack:
@@ -59,7 +59,7 @@ def run_process(
             stack.callback(os.close, end)
         process = subprocess.Popen(
             arguments, cwd=folder, env=environment, stdin=streams[0], stdout=streams[1], stderr=streams[2],
-            start_new_session=True, pass_fds=lifeline[:1],
+            pass_fds=lifeline[:1], **SYSTEM.own_group_options,
         )  # fmt: skip
         stack.callback(_end, process, threading.Event())
         if lifeline:
@@ -75,7 +75,7 @@ def run_process(
             time.sleep(0.01)
         if is_left:
             SYSTEM.end_group(process.pid, force=True)
-        return Ended(code, timed_out.is_set(), is_left and code >= 0)
+        return ProcessEnd(code, timed_out.is_set(), is_left and code >= 0)
 
 
 def _end(process: subprocess.Popen[bytes], timed_out: threading.Event) -> None:

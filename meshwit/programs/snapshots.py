@@ -22,7 +22,7 @@ import msgspec
 
 from meshwit.blob import BlobSource, size_text
 from meshwit.programs.folder_listing import FolderListing, Listing
-from meshwit.programs.messages import Content, Entries, Entry, Kind, Packer, Stored, stored
+from meshwit.programs.messages import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
 from meshwit.programs.paths import link_destination, parents
 
 LAYER_FILES_MAX: Final = 20_000
@@ -38,9 +38,9 @@ class NotPortableError(Exception):
 class Layer(NamedTuple):
     """A stored set of entries, without their contents, and the blobs of its large files."""
 
-    blob: Stored
+    blob: StoredContent
     entries: Entries
-    contents: list[Stored]
+    contents: list[StoredContent]
 
 
 class FolderView(NamedTuple):
@@ -50,7 +50,7 @@ class FolderView(NamedTuple):
     files: Entries
 
     @property
-    def entries(self) -> Mapping[bytes, Entry]:
+    def entries(self) -> Mapping[bytes, PathEntry]:
         """All entries by path."""
         return ChainMap(self.files, *(each.entries for each in reversed(self.layers)))
 
@@ -62,7 +62,7 @@ class FolderView(NamedTuple):
         yield from (each.content for each in self.files.values())
 
 
-class Snapshot:
+class FolderSnapshot:
     """One state of a folder. Thread-safe. Raises ValueError or OSError if the folder cannot be listed.
 
     Args:
@@ -74,22 +74,25 @@ class Snapshot:
     """
 
     def __init__(
-        self, folder: Path, store: BlobSource, *, local: bool = False, earlier: Snapshot | None = None
+        self, folder: Path, store: BlobSource, *, local: bool = False, earlier: FolderSnapshot | None = None
     ) -> None:
         self._folder, self._store, self._local = folder, store, local
         self._listing = FolderListing(folder)
         self._lock = threading.RLock()
-        self._blobs: dict[tuple[str, int, int], Stored] = earlier._blobs if earlier else {}
+        self._blobs: dict[tuple[str, int, int], StoredContent] = earlier._blobs if earlier else {}
         self._layer = lru_cache(256)(self._read_layer)
         self._stems = lru_cache(256)(self._list_stems)
         small = self._listing.small_files()
         self.unlisted = small.unlisted
-        entries, packer = dict.fromkeys(map(os.fsencode, small.omitted), Entry(Kind.OMITTED)), Packer(store)
+        entries, packer = (
+            dict.fromkeys(map(os.fsencode, small.omitted), PathEntry(EntryKind.OMITTED)),
+            ContentPacker(store),
+        )
         for path, status in small.sent.items():
             try:
                 entries[os.fsencode(path)] = self._entry(path, status, packer)
             except (OSError, NotPortableError):
-                entries[os.fsencode(path)] = Entry(Kind.OMITTED)
+                entries[os.fsencode(path)] = PathEntry(EntryKind.OMITTED)
         self._small = self._stored_layer(entries)
 
     def view(self, paths: Iterable[str], patterns: Sequence[str], append_only: Iterable[str] = ()) -> FolderView:
@@ -109,12 +112,12 @@ class Snapshot:
         if reason := next((each for each in layers if isinstance(each, str)), ""):
             raise NotPortableError(reason)
         view = FolderView([self._small, *(each for each in layers if isinstance(each, Layer) and each.entries)], {})
-        shared, packer = view.entries, Packer(self._store)
+        shared, packer = view.entries, ContentPacker(self._store)
         for path in append_only:
             self._follow(path, {}, ancestors)
-            if shared.get(key := os.fsencode(path), Entry(Kind.OMITTED)).kind is Kind.OMITTED:
-                view.files[key] = Entry(Kind.ABSENT)  # the run starts an empty file, and may append it to ours
-        view.files.update({key: Entry(Kind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
+            if shared.get(key := os.fsencode(path), PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
+                view.files[key] = PathEntry(EntryKind.ABSENT)  # the run starts an empty file, and may append it to ours
+        view.files.update({key: PathEntry(EntryKind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
         for path, status in (ancestors | named).items():
             if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):
                 view.files[key] = self._entry(path, status, packer)
@@ -159,7 +162,7 @@ class Snapshot:
     def _read_layer(self, pattern: str) -> Layer | str:
         """All that matches a pattern, with the contents of folders; or why that cannot be sent."""
         listing: Listing = {}
-        size, packer = 0, Packer(self._store)
+        size, packer = 0, ContentPacker(self._store)
         try:
             for path, status in self._matches(pattern):
                 size += 0 if path in listing else status.st_size
@@ -188,23 +191,23 @@ class Snapshot:
                 yield from self._listing.tree(path) if stat.S_ISDIR(status.st_mode) else ()
 
     def _stored_layer(self, entries: Entries) -> Layer:
-        contents = [each.content for each in entries.values() if isinstance(each.content, Stored)]
+        contents = [each.content for each in entries.values() if isinstance(each.content, StoredContent)]
         versions = {path: msgspec.structs.replace(each, content=b"") for path, each in entries.items()}
         return Layer(stored(self._store.put(msgspec.msgpack.encode(entries))), versions, contents)
 
-    def _entry(self, path: str, status: os.stat_result, packer: Packer) -> Entry:
+    def _entry(self, path: str, status: os.stat_result, packer: ContentPacker) -> PathEntry:
         mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
         if stat.S_ISDIR(status.st_mode):
-            return Entry(Kind.FOLDER, mode=mode)
+            return PathEntry(EntryKind.FOLDER, mode=mode)
         if stat.S_ISLNK(status.st_mode):
-            return Entry(Kind.LINK, self._link(path)[0], mode, *version)
+            return PathEntry(EntryKind.LINK, self._link(path)[0], mode, *version)
         if not stat.S_ISREG(status.st_mode):
             raise NotPortableError(f"uses {path}, which is not a regular file")
         if packer.reserve(status.st_size):
-            return Entry(Kind.FILE, (self._folder / path).read_bytes(), mode, *version)
-        return Entry(Kind.FILE, None if self._local else self._blob(path, version), mode, *version)
+            return PathEntry(EntryKind.FILE, (self._folder / path).read_bytes(), mode, *version)
+        return PathEntry(EntryKind.FILE, None if self._local else self._blob(path, version), mode, *version)
 
-    def _blob(self, path: str, version: tuple[int, int]) -> Stored:
+    def _blob(self, path: str, version: tuple[int, int]) -> StoredContent:
         with self._lock:
             with contextlib.suppress(KeyError, FileNotFoundError):  # new, or evicted since
                 self._store.path(self._blobs[path, *version].bind(self._store))
@@ -213,11 +216,11 @@ class Snapshot:
             return blob
 
 
-def is_current(entry: Entry | None, status: os.stat_result | None) -> bool:
+def is_current(entry: PathEntry | None, status: os.stat_result | None) -> bool:
     """True if a path is still as a run saw it."""
-    if entry is None or entry.kind in (Kind.ABSENT, Kind.OMITTED):
+    if entry is None or entry.kind in (EntryKind.ABSENT, EntryKind.OMITTED):
         return status is None
-    if status is None or stat.S_ISDIR(status.st_mode) != (entry.kind is Kind.FOLDER):
+    if status is None or stat.S_ISDIR(status.st_mode) != (entry.kind is EntryKind.FOLDER):
         return False
     version = status.st_size, status.st_mtime_ns, status.st_mode & 0o777
-    return entry.kind is Kind.FOLDER or (entry.size, entry.modified_ns, entry.mode) == version
+    return entry.kind is EntryKind.FOLDER or (entry.size, entry.modified_ns, entry.mode) == version

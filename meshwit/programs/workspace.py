@@ -21,7 +21,7 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.programs.folder_listing import CACHE_FOLDER
-from meshwit.programs.messages import Entries, Entry, Kind, Packer, Stored, open_content
+from meshwit.programs.messages import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
 from meshwit.programs.paths import below, shown, starts_with
 from meshwit.system import SYSTEM
 
@@ -32,7 +32,7 @@ _CLOCK_SLACK_NS: Final = 2 * 10**9
 
 
 class _Placed(NamedTuple):
-    entry: Entry
+    entry: PathEntry
     stamp: tuple[int, ...]
 
 
@@ -53,11 +53,11 @@ class Workspace:
         self.folder.mkdir(parents=True)
         self._store = store
         self._placed: dict[bytes, _Placed] = {}
-        self._layers: dict[Stored, Entries] = {}
+        self._layers: dict[StoredContent, Entries] = {}
         self._source = b""
         self._began_ns = self._placeholders = 0
 
-    def lay_out(self, layers: Sequence[Stored], files: Entries, source: bytes = b"") -> None:
+    def lay_out(self, layers: Sequence[StoredContent], files: Entries, source: bytes = b"") -> None:
         """Make the copy equal to the layers and files; `source` is the original, if it is on this device.
 
         Raises:
@@ -77,13 +77,13 @@ class Workspace:
         self._source = source
         for path in sorted(wanted.keys() - self._placed.keys()):
             parent = self._placed.get(path.rpartition(b"/")[0])
-            if wanted[path].kind is not Kind.ABSENT and (
-                b"/" not in path or (parent and parent.entry.kind is Kind.FOLDER)
+            if wanted[path].kind is not EntryKind.ABSENT and (
+                b"/" not in path or (parent and parent.entry.kind is EntryKind.FOLDER)
             ):
                 self._place(path, wanted[path])
         self._began_ns = time.time_ns()
 
-    def collect(self, packer: Packer, append_only: Sequence[bytes] = ()) -> tuple[Entries, list[bytes]]:
+    def collect(self, packer: ContentPacker, append_only: Sequence[bytes] = ()) -> tuple[Entries, list[bytes]]:
         """Take out what a run changed. Also returns the omitted paths that it tried to use.
 
         Raises:
@@ -111,7 +111,7 @@ class Workspace:
                     continue
                 written[behind].replace(file)
                 found[path] = file.lstat()
-            elif before and before.entry.kind is Kind.OMITTED and path not in found:
+            elif before and before.entry.kind is EntryKind.OMITTED and path not in found:
                 raise ValueError(f"it moved or deleted {shown(path)}, which was not sent: add it with --with")
             if change := self._change(path, found.get(path), packer, appends=path in append_only):
                 changes[path] = change
@@ -121,22 +121,22 @@ class Workspace:
     def _behind(self, path: bytes, found: dict[bytes, os.stat_result]) -> str:
         """The name that an intact placeholder points to; empty for other paths."""
         placed, status = self._placed.get(path), found.get(path)
-        if placed and status and placed.entry.kind is Kind.OMITTED and stat.S_ISLNK(status.st_mode):
+        if placed and status and placed.entry.kind is EntryKind.OMITTED and stat.S_ISLNK(status.st_mode):
             return (self.folder / os.fsdecode(path)).readlink().name
         return ""
 
-    def _place(self, path: bytes, entry: Entry) -> None:
+    def _place(self, path: bytes, entry: PathEntry) -> None:
         file = below(self.folder, path)
-        if entry.kind is Kind.FOLDER:
+        if entry.kind is EntryKind.FOLDER:
             file.mkdir()
             file.chmod(entry.mode | 0o700)
-        elif entry.kind is Kind.OMITTED:
+        elif entry.kind is EntryKind.OMITTED:
             if os.utime not in os.supports_follow_symlinks:
                 return
             self._placeholders += 1
             file.symlink_to(self.private / f"omitted-{self._placeholders}")
             os.utime(file, (1, 2), follow_symlinks=False)  # `relatime` updates a time that is older than the file
-        elif entry.kind is Kind.LINK and isinstance(entry.content, bytes):
+        elif entry.kind is EntryKind.LINK and isinstance(entry.content, bytes):
             file.symlink_to(os.fsdecode(entry.content))
         else:
             with self._original(path, entry) as original, file.open("xb") as copy:
@@ -145,25 +145,27 @@ class Workspace:
             file.chmod(entry.mode | 0o400)
         self._placed[path] = _Placed(entry, _stamp(file.lstat(), entry))
 
-    def _original(self, path: bytes, entry: Entry) -> BinaryIO:
+    def _original(self, path: bytes, entry: PathEntry) -> BinaryIO:
         if entry.content is not None:
             return open_content(entry.content, self._store)
         if not self._source:
             raise ValueError(f"{shown(path)} has no content")
         return below(Path(os.fsdecode(self._source)), path).open("rb")
 
-    def _change(self, path: bytes, status: os.stat_result | None, packer: Packer, *, appends: bool) -> Entry | None:
+    def _change(
+        self, path: bytes, status: os.stat_result | None, packer: ContentPacker, *, appends: bool
+    ) -> PathEntry | None:
         file, placed = self.folder / os.fsdecode(path), self._placed.get(path)
         if status is None:
-            return Entry(Kind.ABSENT)
+            return PathEntry(EntryKind.ABSENT)
         mode = status.st_mode & 0o777
         if stat.S_ISDIR(status.st_mode):
-            return Entry(Kind.FOLDER, mode=mode)
+            return PathEntry(EntryKind.FOLDER, mode=mode)
         if stat.S_ISLNK(status.st_mode):
-            return Entry(Kind.LINK, os.fsencode(os.readlink(file)))
+            return PathEntry(EntryKind.LINK, os.fsencode(os.readlink(file)))
         if not stat.S_ISREG(status.st_mode):
             return None
-        before = placed.entry if placed and placed.entry.kind is Kind.FILE else None
+        before = placed.entry if placed and placed.entry.kind is EntryKind.FILE else None
         if placed and before and placed.stamp[0] == status.st_mode:
             mode = before.mode  # this system may have fewer permissions than the caller's
             with file.open("rb") as new, self._original(path, before) as old:
@@ -175,27 +177,27 @@ class Workspace:
                 if is_extended and status.st_size > before.size and (appends or ends_line):
                     with (rest := self.private / "appended").open("wb") as copy:
                         shutil.copyfileobj(new, copy)
-                    return Entry(Kind.APPENDED, packer.file(rest, status.st_size - before.size), mode)
+                    return PathEntry(EntryKind.APPENDED, packer.file(rest, status.st_size - before.size), mode)
         is_recent = self._began_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= time.time_ns() + _CLOCK_SLACK_NS
-        kind = Kind.APPENDED if appends and before is None else Kind.FILE
-        return Entry(kind, packer.file(file, status.st_size), mode, 0, 0 if is_recent else status.st_mtime_ns)
+        kind = EntryKind.APPENDED if appends and before is None else EntryKind.FILE
+        return PathEntry(kind, packer.file(file, status.st_size), mode, 0, 0 if is_recent else status.st_mtime_ns)
 
     def _remove(self, paths: Sequence[bytes]) -> None:
         """Delete paths. Parents go first, so that nothing is deleted through a folder that became a link."""
         has_folders = False
         for path in sorted(paths):
             placed = self._placed.pop(path, None)
-            has_folders |= placed is not None and placed.entry.kind is Kind.FOLDER
+            has_folders |= placed is not None and placed.entry.kind is EntryKind.FOLDER
             remove_tree(self.folder / os.fsdecode(path))
         for path in sorted(self._placed) if has_folders else ():
             if b"/" in path and path.rpartition(b"/")[0] not in self._placed:
                 del self._placed[path]
 
 
-def _stamp(status: os.stat_result, entry: Entry) -> tuple[int, ...]:
-    if entry.kind is Kind.FOLDER:
+def _stamp(status: os.stat_result, entry: PathEntry) -> tuple[int, ...]:
+    if entry.kind is EntryKind.FOLDER:
         return (status.st_mode,)
-    used = status.st_atime_ns if entry.kind is Kind.OMITTED else 0
+    used = status.st_atime_ns if entry.kind is EntryKind.OMITTED else 0
     return status.st_mode, status.st_size, status.st_mtime_ns, status.st_ctime_ns, used
 
 

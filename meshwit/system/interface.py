@@ -72,6 +72,8 @@ class OperatingSystem(ABC):
     file_mapping_options: Mapping[str, Any] = {}
     """Arguments for `mmap.mmap` that save a descriptor."""
     opencl_library = ""
+    own_group_options: Mapping[str, Any] = {"start_new_session": True}
+    """`Popen` arguments for a child that leads a process group and has no terminal; ignored on Windows."""
     posix_shells: tuple[str, ...] = ("sh",)
     """Shells for commands, best first. On Windows, `bash` would start another system."""
 

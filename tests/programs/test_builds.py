@@ -37,7 +37,8 @@ def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compi
     for name, text in SOURCES.items():
         (elsewhere.folder / name).write_text(text)
     build = """for f in *.c*; do $CC -O2 -Wall -fopenmp -DN=21 -MMD -c $f; echo $?; done
-        $CC -march=native -c pop.c -o native.o; $CC -g -DN=1 -c a.c -o g.o; objdump -WL g.o | grep '^a.c  '; strip -g g.o"""
+        $CC -march=native -c pop.c -o native.o; $CC -g -DN=1 -c a.c -o g.o
+        objdump -WL g.o | grep '^a.c  '; strip -g g.o"""
     local, files = elsewhere(f"CC={compiler}; {build}"), elsewhere.files()
     done = elsewhere(f"{ELSEWHERE}rm *.o *.d; CC='meshwit-cc {compiler}'; {build}")
     assert elsewhere.files() == files and done.stdout == local.stdout

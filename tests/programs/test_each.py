@@ -105,7 +105,7 @@ def test_scripts_and_python_run_programs_elsewhere(elsewhere):
                 => Program.Run("tail -n {n} big | tee {n}.out", Map(n: n), collect: Map(last: "[0-9]+"));
             Table.Write("results.csv", rows);
         }""")
-    elsewhere("meshwit run a.wit")
+    assert "WIT" not in elsewhere("meshwit run a.wit").stderr
     assert [(each["n"], each["last"], each["device"]) for each in rows(elsewhere)] == [
         (n, "400000", "d1") for n in "12"
     ]

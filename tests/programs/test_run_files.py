@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.programs.caller_folder import CallerFolder, RunOptions
-from meshwit.programs.execution import Host, execute
-from meshwit.programs.messages import Entry, Kind, RunReply, Stored, pack
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions
+from meshwit.programs.execution import RunHost, execute
+from meshwit.programs.messages import EntryKind, PathEntry, RunReply, StoredContent, pack
 from meshwit.programs.templates import Inputs, Template
 from tests.programs.hosts import Shell
 
@@ -23,10 +23,10 @@ class Runs:
     def __init__(self, tmp_path):
         self.shell, self.store = Shell(tmp_path / "work"), BlobStore(tmp_path / "blobs")
         self.folder = CallerFolder(self.shell.folder, self.store, os.environ)
-        self.host = Host("here", self.store, tmp_path, True, {})
+        self.host = RunHost("here", self.store, tmp_path, True, {})
 
     def start(self, command, is_last_try=True, **options):
-        prepared = self.folder.prepare(command, (), RunOptions(**options), is_last_try=is_last_try)
+        prepared = self.folder.prepare(command, (), CommandOptions(**options), is_last_try=is_last_try)
         packed = execute(prepared.packed, self.host)[1]
         return lambda: self.folder.finish(prepared, packed, "2")
 
@@ -87,7 +87,7 @@ def test_an_unfinished_or_retried_run_changes_nothing(runs, end, options):
     assert runs.output("ls; cat a") == "a\nold\n"
 
 
-FILE = Entry(Kind.FILE, b"x")
+FILE = PathEntry(EntryKind.FILE, b"x")
 
 
 @pytest.mark.parametrize(
@@ -96,17 +96,17 @@ FILE = Entry(Kind.FILE, b"x")
         {b"../outside": FILE},
         {b"exit/outside": FILE},
         {b".git/hook": FILE},
-        {b"l": Entry(Kind.LINK, b"../outside")},
-        {b"l": Entry(Kind.LINK, b"."), b"m": Entry(Kind.LINK, b"l/..")},
-        {b"l": Entry(Kind.LINK, b".git"), b"l/hook": FILE},
-        {b"z": Entry(Kind.FILE, Stored("..work/a", 4))},
-        {b"new/z": Entry(Kind.FILE, Stored("0" * 64, 1))},
+        {b"l": PathEntry(EntryKind.LINK, b"../outside")},
+        {b"l": PathEntry(EntryKind.LINK, b"."), b"m": PathEntry(EntryKind.LINK, b"l/..")},
+        {b"l": PathEntry(EntryKind.LINK, b".git"), b"l/hook": FILE},
+        {b"z": PathEntry(EntryKind.FILE, StoredContent("..work/a", 4))},
+        {b"new/z": PathEntry(EntryKind.FILE, StoredContent("0" * 64, 1))},
     ],
 )
 def test_returned_files_stay_in_the_folder_and_come_whole(runs, tmp_path, changes):
     runs.shell("echo old | tee a b; mkdir .git ../other; ln -s ../other exit")
-    before, reply = runs.shell.files(), RunReply(changes={b"a": FILE, b"b": Entry(Kind.ABSENT)} | changes)
-    prepared = runs.folder.prepare("true", (), RunOptions())
+    before, reply = runs.shell.files(), RunReply(changes={b"a": FILE, b"b": PathEntry(EntryKind.ABSENT)} | changes)
+    prepared = runs.folder.prepare("true", (), CommandOptions())
     assert "not applied" in runs.folder.finish(prepared, pack(reply, (), runs.store), "1")[0].error
     assert runs.shell.files() == before and not list(tmp_path.rglob("outside"))
 
@@ -120,7 +120,7 @@ def test_returned_files_stay_in_the_folder_and_come_whole(runs, tmp_path, change
 )  # fmt: skip
 def test_paths_outside_the_folder_keep_a_run_at_home(runs, command, in_place):
     runs.shell("ln -s .. exit; echo 'cat ../x' > s.sh")
-    assert runs.folder.prepare(command, (), RunOptions()).in_place == in_place
+    assert runs.folder.prepare(command, (), CommandOptions()).in_place == in_place
 
 
 def test_values_are_never_interpreted(runs):

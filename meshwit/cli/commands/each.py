@@ -28,7 +28,7 @@ from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.peer.control.api import PeerError
-from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.caller_folder import CommandOptions
 
 app = CommandLine()
 
@@ -151,7 +151,7 @@ def each(
             raise ValueError("--header takes only `:`")
         parse_jobs(jobs or "0", 1)
         halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
-        options = RunOptions(include or (), variables, in_place, parse_timeout(timeout))
+        options = CommandOptions(include or (), variables, in_place, parse_timeout(timeout))
         needed = parse_resources(
             cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()
         )

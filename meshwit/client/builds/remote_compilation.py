@@ -20,7 +20,7 @@ from typing import Final
 from meshwit.blob import BlobSource
 from meshwit.client.builds.compiler_arguments import Compilation, UnusualCommandError
 from meshwit.programs.execution import probe_output
-from meshwit.programs.messages import Entry, Kind, Packed, Packer, RunRequest, pack
+from meshwit.programs.messages import ContentPacker, EntryKind, Packed, PathEntry, RunRequest, pack
 
 OBJECT: Final = b"meshwit-object.o"
 _FORWARDED: Final = re.compile(r"LANG|LC_\w+|TZ|SOURCE_DATE_EPOCH|GCC_COLORS|\w+_DEPLOYMENT_TARGET")
@@ -59,11 +59,14 @@ def compile_request(
         raise UnusualCommandError("errors in the source")
     if word := next((each for each in _READS_FILES if each in done.stdout), b""):
         raise UnusualCommandError(word.decode())
-    source, content = "source/" + os.path.basename(job.source), Packer(store).data(done.stdout)
+    source, content = "source/" + os.path.basename(job.source), ContentPacker(store).data(done.stdout)
     arguments: Sequence[str] = [*job.compiler, *mode, "-x", job.language, "-c", source, "-o", OBJECT.decode()]
     request = RunRequest(
         os.fsencode(f"{call} {shlex.join(arguments)}"),
-        files={b"source": Entry(Kind.FOLDER), os.fsencode(source): Entry(Kind.FILE, content, 0o600, len(done.stdout))},
+        files={
+            b"source": PathEntry(EntryKind.FOLDER),
+            os.fsencode(source): PathEntry(EntryKind.FILE, content, 0o600, len(done.stdout)),
+        },
         variables={
             os.fsencode(key): os.fsencode(value) for key, value in environment.items() if _FORWARDED.fullmatch(key)
         },

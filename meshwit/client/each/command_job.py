@@ -21,12 +21,12 @@ from meshwit.client.each.options import InputOptions, OutputOptions, parse_block
 from meshwit.client.each.printing import RunPrinter, describe, say
 from meshwit.client.each.run_records import GrowingTable, JobLog, ResultFiles, Study, log_row
 from meshwit.client.each.run_streams import RunStreams
-from meshwit.client.each.runner import EndedRun, Plan, Run, Runner
+from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, named_values, table_source
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.messages import RunReply
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
@@ -61,7 +61,7 @@ class CommandInputs:
             raise ValueError("--pipe takes a command, and reads only stdin")
         if not sources and sys.stdin.isatty():
             raise ValueError("there are no inputs: add `::: A B C`, `:::: FILE`, --grid or --table, or pipe them in")
-        sources = sources or [inputs.Source(iter(())) if options.pipe else format.source(format.lines("-"))]
+        sources = sources or [inputs.InputSource(iter(())) if options.pipe else format.source(format.lines("-"))]
         records, names, count = inputs.combine(sources, link=options.link)
         first = list(itertools.islice(records, 1))
         self._records = map(portable, itertools.chain(first, records))
@@ -73,16 +73,16 @@ class CommandInputs:
             if name not in names:
                 say(f"{{{name}}} is not replaced: the parameters are {', '.join(filter(None, names))}")
 
-    def runs(self, slots: int) -> Iterator[Run]:
+    def runs(self, slots: int) -> Iterator[RunInput]:
         """The runs; call it once."""
         options, records = self._options, iter(self._records)
         if options.pipe:
             blocks = inputs.blocks(inputs.read_chunks(0), self._block, options.group, header=options.header)
-            return (Run(number, (), block) for number, block in enumerate(blocks, 1))
+            return (RunInput(number, (), block) for number, block in enumerate(blocks, 1))
         if options.group is not None:
-            return itertools.starmap(Run, enumerate(inputs.in_groups(records, options.group), 1))
+            return itertools.starmap(RunInput, enumerate(inputs.in_groups(records, options.group), 1))
         return itertools.starmap(
-            Run, enumerate(inputs.spread(records, slots, self.text) if options.fill else records, 1)
+            RunInput, enumerate(inputs.spread(records, slots, self.text) if options.fill else records, 1)
         )
 
 
@@ -118,13 +118,18 @@ class CommandJob:
             printer.add(EndedRun(order, values, self._given.template.command(values, os.path.lexists), RunReply()))
 
     def run(
-        self, streams: RunStreams, options: RunOptions, tries: int, halting: Halting, is_interrupted: Callable[[], bool]
+        self,
+        streams: RunStreams,
+        options: CommandOptions,
+        tries: int,
+        halting: Halting,
+        is_interrupted: Callable[[], bool],
     ) -> None:
         """Run the commands, and print a summary. Raises as `Runner.run`."""
         began, self._home = time.monotonic(), streams.home
         slots = streams.stream(at_home=options.in_place).slots
         jobs = parse_jobs(self._jobs, slots)
-        plan = Plan(self._given.template, self._remaining(jobs or slots), self._given.total, options, jobs, tries)
+        plan = EachPlan(self._given.template, self._remaining(jobs or slots), self._given.total, options, jobs, tries)
         if halting.needs_total or (self._resumes and plan.total is not None):
             plan = plan._replace(runs=(runs := list(plan.runs)), total=len(runs))
         if self._log:
@@ -158,7 +163,7 @@ class CommandJob:
             self._succeeded = {int(row[0]): row[-3] == "0" for row in rows if len(row) == len(header)}
         return GrowingTable(file, resume=self._resumes)
 
-    def _remaining(self, slots: int) -> Iterator[Run]:
+    def _remaining(self, slots: int) -> Iterator[RunInput]:
         for run in self._given.runs(slots):
             if self._resumes and self._files and not (self._log or self._study):
                 is_done = self._files.has(Inputs(run.values, run.number))

@@ -14,7 +14,7 @@ from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.working_alone import in_task
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
-from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.folder_listing import FolderListing
 from meshwit.programs.paths import shown
@@ -40,7 +40,7 @@ def portable(record: Record) -> Record:
 
 
 def job_streams(
-    command: str, options: RunOptions, placement: Placement, warn: Callable[[str], None], *, here: bool
+    command: str, options: CommandOptions, placement: Placement, warn: Callable[[str], None], *, here: bool
 ) -> RunStreams:
     """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError."""
     FolderListing(Path.cwd())

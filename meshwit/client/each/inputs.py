@@ -20,7 +20,7 @@ BLOCK_BYTES_MAX: Final = 2**31
 Record: TypeAlias = Sequence[str]
 
 
-class Source(NamedTuple):
+class InputSource(NamedTuple):
     """Records of values.
 
     Attributes:
@@ -42,7 +42,7 @@ class InputFormat(NamedTuple):
     header: bool = False
     skip_empty: bool = False
 
-    def source(self, lines: Iterable[str], *, linked: bool = False) -> Source:
+    def source(self, lines: Iterable[str], *, linked: bool = False) -> InputSource:
         """The source with these lines."""
         rest, separator = iter(lines), self.column_separator or (re.compile("\t") if self.header else None)
         records = (
@@ -51,7 +51,7 @@ class InputFormat(NamedTuple):
             if line.strip() or not self.skip_empty
         )
         names = next(records, []) if self.header else []
-        return Source(list(records) if isinstance(lines, list) else records, names, linked)
+        return InputSource(list(records) if isinstance(lines, list) else records, names, linked)
 
     def lines(self, path: str) -> Iterable[str]:
         """The lines of a file, or of stdin for `-`. Raises OSError and ValueError."""
@@ -87,7 +87,7 @@ def _records(chunks: Iterable[bytes], delimiter: bytes, bytes_max: int) -> Itera
         yield bytes(rest)
 
 
-def parse_sources(arguments: Sequence[str], format: InputFormat) -> tuple[list[str], list[Source]]:
+def parse_sources(arguments: Sequence[str], format: InputFormat) -> tuple[list[str], list[InputSource]]:
     """Split arguments into the command and the sources after `:::` and `::::`. Raises OSError and ValueError."""
     marks = [*(at for at, each in enumerate(arguments) if each in SEPARATORS), len(arguments)]
     sources = []
@@ -98,7 +98,7 @@ def parse_sources(arguments: Sequence[str], format: InputFormat) -> tuple[list[s
     return list(arguments[: marks[0]]), sources
 
 
-def combine(sources: Sequence[Source], *, link: bool = False) -> tuple[Iterator[Record], list[str], int | None]:
+def combine(sources: Sequence[InputSource], *, link: bool = False) -> tuple[Iterator[Record], list[str], int | None]:
     """Every combination, or with `link` one record of each, repeating shorter sources. Also the names and count."""
     if len(sources) == 1:
         records = sources[0].records

@@ -12,12 +12,12 @@ from meshwit.bench.resources import parse_resources
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import command_text, job_streams, portable
 from meshwit.client.each.halting import Halting
-from meshwit.client.each.inputs import Source, combine
+from meshwit.client.each.inputs import InputSource, combine
 from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
-from meshwit.client.each.runner import EndedRun, Plan, Run, Runner
+from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
-from meshwit.programs.caller_folder import RunOptions
+from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
 from meshwit.programs.templates import Template
 
@@ -66,21 +66,21 @@ def each(
         raise TypeError("inputs and `include` are lists, not single strings or paths")
     if min(jobs, retries, timeout or 0) < 0:
         raise ValueError("jobs, retries and timeout cannot be negative")
-    sources = [Source([[str(value)] for value in values], [""]) for values in inputs]
+    sources = [InputSource([[str(value)] for value in values], [""]) for values in inputs]
     if table is not None:
         is_file = isinstance(table, str | Path)
         sources.append(table_source(Path(table), log_warning) if is_file else row_source(list(table)))  # type: ignore[arg-type]
     sources += grid_sources(grid or {})
     if not all(one.records for one in sources):
         return []
-    records, names, total = combine(sources or [Source([[]])], link=link)
+    records, names, total = combine(sources or [InputSource([[]])], link=link)
     words = [command] if isinstance(command, str) else list(map(os.fspath, command))
     text = command_text(words, names, quoted=not isinstance(command, str))
     study, halting = Study(names, compile_patterns(collect or {})), Halting(halt)
     check_columns("stdout", "stderr", "error", *filter(None, names), *(collect or {}))
-    options = RunOptions([os.fspath(one) for one in include], (), in_place, timeout)
-    runs = itertools.starmap(Run, enumerate(map(portable, records), 1))
-    plan = Plan(Template(text, names), runs, total, options, jobs, retries + 1)
+    options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout)
+    runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
+    plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
     placement = Placement(requires, parse_resources(**resources), duplicates=duplicates)
     streams = job_streams(text, options, placement, log_warning, here=here)
     rows: dict[int, dict[str, Any]] = {}

@@ -24,7 +24,7 @@ from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.display_text import count_text
 from meshwit.peer.control.api import PeerError
-from meshwit.programs.caller_folder import CallerFolder, PreparedRun, RunOptions
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.messages import RunReply
 from meshwit.programs.templates import Inputs, Template
 
@@ -37,7 +37,7 @@ RENEW_S: Final = 600.0
 """Interval for marking the blobs of waiting runs as used, which protects them from eviction."""
 
 
-class Run(NamedTuple):
+class RunInput(NamedTuple):
     """The input of one run; numbers start at 1."""
 
     number: int
@@ -55,7 +55,7 @@ class EndedRun(NamedTuple):
     warnings: Sequence[ActivityWarning] = ()
 
 
-class Plan(NamedTuple):
+class EachPlan(NamedTuple):
     """What to run.
 
     Attributes:
@@ -65,16 +65,16 @@ class Plan(NamedTuple):
     """
 
     template: Template
-    runs: Iterable[Run]
+    runs: Iterable[RunInput]
     total: int | None = None
-    options: RunOptions = RunOptions()
+    options: CommandOptions = CommandOptions()
     jobs: int = 0
     tries: int = 1
 
 
 class _Try(NamedTuple):
     order: int
-    run: Run
+    run: RunInput
     slot: int
     attempt: int = 1
     command: str = ""
@@ -88,7 +88,7 @@ class Runner:
         devices: the number of ended runs on each.
     """
 
-    def __init__(self, plan: Plan, streams: RunStreams, halting: Halting) -> None:
+    def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
         self._folder = CallerFolder(Path.cwd(), streams.store, dict(os.environ), local=streams.peer is None)
         self.devices: Counter[str] = Counter()
         self._in_place, self._why_in_place = 0, ""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from meshwit.client.each.inputs import Source
+from meshwit.client.each.inputs import InputSource
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -29,23 +29,23 @@ def named_values(assignments: Iterable[str], option: str) -> dict[str, str]:
     return found
 
 
-def grid_sources(grid: Mapping[str, str | Iterable[object]]) -> list[Source]:
+def grid_sources(grid: Mapping[str, str | Iterable[object]]) -> list[InputSource]:
     """One source per parameter. Raises ValueError."""
     sources = []
     for name, values in grid.items():
         if not (records := [[str(each)] for each in (grid_values(values) if isinstance(values, str) else values)]):
             raise ValueError(f"the parameter {name} has no values")
-        sources.append(Source(records, [name]))
+        sources.append(InputSource(records, [name]))
     return sources
 
 
-def row_source(rows: Sequence[Mapping[str, Any]]) -> Source:
+def row_source(rows: Sequence[Mapping[str, Any]]) -> InputSource:
     """The source with these rows."""
     names = list(dict.fromkeys(name for row in rows for name in row))
-    return Source([["" if row.get(name) is None else str(row[name]) for name in names] for row in rows], names)
+    return InputSource([["" if row.get(name) is None else str(row[name]) for name in names] for row in rows], names)
 
 
-def table_source(file: Path, warn: Callable[[str], None]) -> Source:
+def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
     """The rows of any file that `Table.Read` reads. Raises OSError and ValueError.
 
     Cells stay as they were typed, except that numbers get a decimal point.

@@ -21,6 +21,7 @@ class LiteralWarnings:
         self.offer = offer
         self.scopes = scopes
         self.findings = findings
+        self._commands: set[tree.Span] = set()
 
     def text(self, node: tree.LiteralNode) -> None:
         """Check a string for variable names, and for a path with line breaks."""
@@ -32,7 +33,7 @@ class LiteralWarnings:
         for found in _HELD_NAME.finditer(source):
             name = found[1] or found[2] or found[3]
             variable = self.scopes.find(name)
-            if variable is None:
+            if variable is None or node.span in self._commands:
                 continue
             variable.read = variable.used = True
             before, after = source[: found.start()] + '"', '"' + source[found.end() :]
@@ -43,6 +44,8 @@ class LiteralWarnings:
 
     def call(self, call: tree.CallNode) -> None:
         """Run the check that the activity declares for literal arguments."""
+        if call.arguments and (called := self.offer.activities.get(call.name.text)) and called.runs_program:
+            self._commands.add(call.arguments[0].value.span)  # `{name}` and `$name` have a meaning there
         if check := self.offer.hints.checks.get(call.name.text):
             try:
                 check([getattr(each.value, "value", None) for each in call.arguments if each.name is None])

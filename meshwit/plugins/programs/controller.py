@@ -54,7 +54,7 @@ class Programs(Controller):
         return execution.execute(request, _host(context))[1]
 
 
-def _host(context: Context) -> execution.Host:
+def _host(context: Context) -> execution.RunHost:
     if not (context.own or context.pickles):
         raise PermissionError("this device does not run the programs of other people")
-    return execution.Host(context.device, context.blobs, context.cache, not context.is_remote, context.variables)
+    return execution.RunHost(context.device, context.blobs, context.cache, not context.is_remote, context.variables)

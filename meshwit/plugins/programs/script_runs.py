@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 from meshwit.files.ledger import FileAccess
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.context import Context
-from meshwit.programs.caller_folder import CallerFolder, PreparedRun, RunOptions
-from meshwit.programs.execution import Host, execute
-from meshwit.programs.messages import Kind, RunReply, content_size, unpack
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
+from meshwit.programs.execution import RunHost, execute
+from meshwit.programs.messages import EntryKind, RunReply, content_size, unpack
 from meshwit.programs.paths import shown
 from meshwit.programs.studies import SEARCHED_BYTES, check_columns, compile_patterns, output_text, result_row
 from meshwit.programs.templates import Inputs, Template
@@ -22,11 +22,11 @@ class ScriptRun(NamedTuple):
     """The arguments of the call."""
 
     command: str
-    values: Any
-    collect: Mapping[str, str] | None
-    include: Sequence[str] | None
-    input: str
-    timeout: float
+    values: Any = None
+    collect: Mapping[str, str] | None = None
+    include: Sequence[str] | None = None
+    input: str = ""
+    timeout: float = 0.0
 
     @property
     def named(self) -> dict[str, Any]:
@@ -43,11 +43,11 @@ class ScriptRun(NamedTuple):
             values = ["" if each is None else text_of(each) for each in given]
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
-        options = RunOptions(self.include or (), timeout_s=self.timeout or None)
+        options = CommandOptions(self.include or (), timeout_s=self.timeout or None)
         return folder.prepare(command, values, options, self.input.encode())
 
 
-def run_call(call: ScriptRun, context: Context, host: Host) -> dict[str, Any]:
+def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]:
     """Run the program, and return its row."""
     patterns = compile_patterns(call.collect or {})
     check_columns("stdout", "stderr", *call.named, *patterns)
@@ -79,6 +79,8 @@ def finish_call(folder: CallerFolder, prepared: PreparedRun, packed: Any, contex
     if prepared.why_in_place:
         context.warn("ran-in-place", f"it ran in place on the job's device: it {prepared.why_in_place}", "Program.Run")
     for path, change in reply.changes.items():
-        if change.kind is not Kind.FOLDER:
-            access = {Kind.ABSENT: FileAccess.REMOVE, Kind.APPENDED: FileAccess.ADD}.get(change.kind, FileAccess.WRITE)
+        if change.kind is not EntryKind.FOLDER:
+            access = {EntryKind.ABSENT: FileAccess.REMOVE, EntryKind.APPENDED: FileAccess.ADD}.get(
+                change.kind, FileAccess.WRITE
+            )
             context.record(access, shown(path))
