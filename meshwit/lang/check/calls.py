@@ -146,8 +146,8 @@ class CallChecker(ABC):
         if node.binder is not None:
             self.findings.error("WIT404", f"`{name}` takes no `{node.binder.item.text} in ...`", node.binder.span)
             return POISON
-        given = self.given(node)
         self.literals.call(node)
+        given = self.given(node)
         if not given and name in self.offer.types and forms[0][1].parameters[0].role is not Role.ENTRY:
             listed = "; ".join(describe_form(name, form) for _, form in forms)
             self.findings.error("WIT304", f"`{name}` needs arguments", node.span, help=f"the forms are: {listed}")
