@@ -20,8 +20,7 @@ PROGRAM: Final = "program."
 FINDS_PROGRAMS: Final = "programs"
 """Capability of a device that looks programs up on request."""
 _OURS: Final = frozenset({
-    "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "sandbox", "runs_code", "blender",
-    "home",
+    "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "home", "sandbox", "runs_code", "blender",
 })  # fmt: skip
 
 

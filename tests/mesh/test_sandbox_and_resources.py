@@ -5,7 +5,9 @@ Functions use the C library where they probe the sandbox, since the file guard w
 
 from __future__ import annotations
 
+import base64
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -190,6 +192,50 @@ show(sorted(gpus), [*map("".join, licensed)], executor.options(gpus=2).submit(ho
     *held, too_many = shown(start(pair[0], text))
     assert held == [["0", "1"], ["LLL", "LLL"], "0,1"]
     assert "has resource.gpu 2" in too_many
+
+
+def command(device: Device, folder: Path, *arguments: str) -> list[str]:
+    """The lines of a command that succeeds."""
+    process = device.host.popen(
+        [sys.executable, "-m", "meshwit", *arguments], env=device.environment | {"CUDA_VISIBLE_DEVICES": "7"},
+        cwd=folder, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+    out, err = process.communicate(timeout=120)
+    assert process.returncode == 0, out + err
+    return out.splitlines()
+
+
+def test_programs_of_another_person_run_in_the_sandbox_with_their_files(pair, tier, tmp_path):
+    key = next(pair[1].home.rglob("control.json"))
+    hidden = f"$(echo {base64.b64encode(bytes(key)).decode()} | base64 -d)"  # a visible path keeps the run at home
+    assert subprocess.check_output(f"cat {hidden}", shell=True) == key.read_bytes()
+    inputs = {"small.in": b"text", "large.in": os.urandom(3 << 20)}
+    for name, data in inputs.items():
+        (tmp_path / name).write_bytes(data)
+    script = f'#!/bin/sh\ncat "$1" "$1" > "$2" && rm "$1"; cat {hidden} 2> /dev/null || echo $MESHWIT_IN_SANDBOX'
+    (tmp_path / "twice").write_text(script)
+    (tmp_path / "twice").chmod(0o755)
+    assert (
+        command(pair[0], tmp_path, "each", "--requires", "sandbox", "./twice {} {.}.out", ":::", *inputs) == [tier] * 2
+    )
+    for name, data in inputs.items():
+        assert (tmp_path / name).with_suffix(".out").read_bytes() == 2 * data and not (tmp_path / name).exists()
+
+
+def test_runs_and_scripts_get_their_resources(pair, tier, tmp_path):
+    options = "--gpus", "2", "--resource", "licence"
+    assert command(pair[0], tmp_path, "each", *options, "printenv", ":::", "CUDA_VISIBLE_DEVICES") == ["0,1"]
+    (tmp_path / "job.wit").write_text("""
+Job:Main()
+{
+    MapCollection:gpus = Grid.ForEach(x in ["CUDA_VISIBLE_DEVICES"], ProcessingOptions(Gpus: 2, Resources: "licence"))
+        => Program.Run("printenv {} > gpus.txt", x);
+    MapCollection:tiers = Grid.ForEach(x in ["MESHWIT_IN_SANDBOX"], ProcessingOptions(Requires: "sandbox and bash>=3"))
+        => Program.Run("printenv {} > tier.txt", x);
+}
+""")
+    command(pair[0], tmp_path, "run", "job.wit")
+    assert [(tmp_path / name).read_text().strip() for name in ("gpus.txt", "tier.txt")] == ["0,1", tier]
 
 
 def test_attack_a_killed_peer_leaves_no_sandbox_and_time_is_limited(pair, tier):

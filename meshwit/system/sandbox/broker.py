@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 import psutil
 
-from meshwit.system.sandbox.landlock import call_libc
+from meshwit.system.sandbox import landlock
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -53,14 +53,14 @@ class CallBroker:
         while not poll.poll()[0][1] & select.POLLHUP:
             request = ctypes.create_string_buffer(_REQUEST.size)
             with contextlib.suppress(OSError):  # the caller was interrupted
-                call_libc("ioctl", self._listener, _RECEIVE, ctypes.addressof(request))
+                landlock.call_libc("ioctl", self._listener, _RECEIVE, ctypes.addressof(request))
                 key, pid, _, number, _, _, *arguments = _REQUEST.unpack(request.raw)
                 error = flags = 0
                 try:
                     flags = self._answer(pid, self._names[number], arguments)
                 except (OSError, OverflowError, psutil.Error) as reason:
                     error = getattr(reason, "errno", None) or errno.EPERM
-                call_libc("ioctl", self._listener, _SEND, _RESPONSE.pack(key, 0, -error, flags))
+                landlock.call_libc("ioctl", self._listener, _SEND, _RESPONSE.pack(key, 0, -error, flags))
 
     def _answer(self, pid: int, name: str, arguments: list[int]) -> int:
         first = ctypes.c_int(arguments[0]).value
@@ -82,7 +82,7 @@ class CallBroker:
                 raise PermissionError
             if name == "utimensat":
                 times = value and _read(pid, value, 32).ljust(32, b"\0")
-                call_libc("utimensat", _AT_FDCWD, pinned.encode(), times, 0)
+                landlock.call_libc("utimensat", _AT_FDCWD, pinned.encode(), times, 0)
             else:
                 os.chmod(pinned, value & 0o1777)
         finally:
