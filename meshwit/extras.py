@@ -16,6 +16,7 @@ EXTRAS: Final = {
     "media": _MEDIA,
     "render": ("mitsuba>=3.6", *_MEDIA),
     "blender": ("bpy>=4.2", *_MEDIA),
+    "router": ("async-upnp-client>=0.44",),
     "editor": ("pygls>=2",),
 }
 """As in `pyproject.toml`."""

@@ -11,7 +11,8 @@ import zlib
 from collections.abc import Callable
 from typing import Final
 
-from simulations.hosts import DialFailure, Host
+from simulations.engine import Simulation
+from simulations.hosts import LAN, Conditions, DialFailure, Host
 from simulations.paths import Paths
 from simulations.streams import SEGMENT_OVERHEAD_BYTES, StreamEnd, open_stream
 
@@ -25,6 +26,10 @@ SYN_RETRY_S: Final = 1.0
 
 class Network(Paths):
     """Network between hosts: datagrams, dials, and the end of processes."""
+
+    def __init__(self, simulation: Simulation, conditions: Conditions = LAN) -> None:
+        super().__init__(simulation, conditions)
+        self._punches: dict[tuple[Host, int], tuple[tuple[str, int], object, Callable[[StreamEnd], None]]] = {}
 
     def kill(self, host: Host) -> None:
         """End the process of a host at once; the system closes its streams and refuses dials from now on."""
@@ -137,6 +142,21 @@ class Network(Paths):
             simulation.at(began + limit_s if late else simulation.now + delay_s, fail if late else then)
 
         syn(SYN_RETRY_S)
+
+    def punch(
+        self, source: Host, port: int, target: tuple[str, int], answered: Callable[[StreamEnd], None]
+    ) -> Callable[[], object]:
+        """Dial from a port; it connects if the target does the reverse. Returns a function that gives up."""
+        self._punches[source, port] = target, source.process, answered
+        for (other, other_port), (wanted, process, other_answered) in self._punches.items():
+            matches = target == (self.routers.address_of(other, source), other_port)
+            matches = matches and wanted == (self.routers.address_of(source, other), port) and other.process is process
+            if matches and self._both_ways(source, other) and all(map(self.routers.preserves_ports, (source, other))):
+                ours, theirs = open_stream(self, source, other)
+                answered(ours)
+                other_answered(theirs)
+                break
+        return lambda: self._punches.pop((source, port), None)
 
     def _both_ways(self, one: Host, other: Host) -> bool:
         return self.reachable(one, other) and self.reachable(other, one)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from simulations.engine import Simulation
-from simulations.hosts import LAN, Conditions, Cut, Host
+from simulations.hosts import LAN, Conditions, Cut, End, Host
+from simulations.routers import Router, RouterKind, Routers
 
 
 class Paths:
@@ -15,6 +16,9 @@ class Paths:
         self.simulation = simulation
         self.conditions = conditions
         self.hosts: list[Host] = []
+        self.routers = Routers(self.hosts)
+        self.severed: set[End] = set()
+        """Streams that a router has forgotten: their packets vanish."""
         self._cuts: list[Cut] = []
         self._site_conditions: dict[tuple[str, str], Conditions] = {}
         self.rng = simulation.rng("network")
@@ -25,7 +29,20 @@ class Paths:
         """Add a host, connected and without a process."""
         host = Host(name, len(self.hosts), site)
         self.hosts.append(host)
+        if site in self.routers:
+            self.routers[site].hosts.append(host)
         return host
+
+    def add_router(self, site: str, kind: RouterKind) -> None:
+        """Give a site a router, before its hosts are added."""
+        self.routers[site] = Router(kind, len(self.routers))
+
+    def renumber(self, site: str) -> None:
+        """Give a router another public address. No host is notified."""
+        self.simulation.note(f"renumbered {site}")
+        self.routers[site].outside += 1
+        for end in (end for host in self.routers[site].hosts for end in host.ends if end.other.host.site != site):
+            self.severed |= {end, end.other}
 
     def connect_sites(self, one: str, other: str, conditions: Conditions) -> None:
         """Set other conditions between two sites, or within one."""

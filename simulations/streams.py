@@ -116,7 +116,7 @@ class StreamEnd:
         simulation = paths.simulation
         if not self._queue:
             return
-        if not paths.reachable(self.host, target):
+        if not paths.reachable(self.host, target) or self in paths.severed:
             self._stall()
             return
         if target.frozen_until > simulation.now:

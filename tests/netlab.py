@@ -166,7 +166,7 @@ class Netlab:
     """A switch and `size` hosts on it, while the context lasts."""
 
     def __init__(self, size: int) -> None:
-        self.name = f"mw{os.getpid()}-{next(_numbers)}"
+        self.name = new_lab_name()
         self.switch = f"{self.name}-switch"
         self.hosts = [Host(self.name, index) for index in range(size)]
 
@@ -301,6 +301,11 @@ class Netlab:
     def _filter(self, index: int) -> None:
         host = self.host(index)
         command("ip", "netns", "exec", host.name, "nft", "-f", "-", text=host.filter())
+
+
+def new_lab_name() -> str:
+    """A prefix for namespaces that `sweep` recognizes."""
+    return f"mw{os.getpid()}-{next(_numbers)}"
 
 
 def namespaces() -> list[str]:

@@ -34,6 +34,7 @@ SHARED = {
     "meshwit.model.job_options",
     "meshwit.model.display_text",
     "meshwit.model.records",
+    "meshwit.model.network_path",
     "meshwit.version",
     "meshwit.files.encoding",
     "meshwit.files.received_files",
@@ -76,7 +77,8 @@ PEER_FLOORS = {
     "replication": "leader protocol system trust",
     "remote_jobs": "control leader protocol",
     "bulletin": "control trust wire",
-    "mesh": "control exec policy rates system trust wire",
+    "network": "control wire",
+    "mesh": "control exec network policy rates system trust wire",
 }
 """The packages of a peer, each with those that it may import: leader and worker meet in the protocol and nowhere else.
 The modules beside them put a peer together, and may import all."""
@@ -124,7 +126,13 @@ CORE_MODULES = (
         f"meshwit/peer/blobs/{name}.py"
         for name in (
             "messages", "effects", "manifest", "settings", "chunk_sources", "chunk_picker",
-            "blob_fetch", "uploads", "exchange",
+            "blob_fetch", "uploads", "exchange", "site_import",
+        )
+    ),
+    *(
+        f"meshwit/peer/network/{name}.py"
+        for name in (
+            "findings", "messages", "path_choice", "path_monitor", "reachability", "relay_budget", "reply_codes",
         )
     ),
     "meshwit/peer/device/messages.py",

@@ -6,7 +6,7 @@ from typing import Final, Literal, assert_never
 
 from meshwit.bench.load import DeviceLoad
 
-When = Literal["always", "idle", "plugged-in"]
+When = Literal["always", "idle", "plugged-in", "never"]
 """The condition under which the owner lets the device work."""
 IDLE_AFTER_S: Final = 300.0
 """Time without keyboard and mouse, for `--when idle`. A shorter time would start work while somebody reads."""
@@ -20,6 +20,8 @@ def may_work(when: When, load: DeviceLoad) -> str:
     match when:
         case "always":
             return ""
+        case "never":
+            return "takes no work"
         case "plugged-in":
             if load.plugged_in is None:
                 return "this system does not report whether the device is plugged in: `--when always` lets it work"

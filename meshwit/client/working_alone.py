@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache
+from pathlib import Path
 
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.console import log_warning
 from meshwit.model.display_text import sanitize
+from meshwit.peer.control.api import MeshView, PeerError
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.control.views import Finding
 from meshwit.peer.system.home import ADDRESS_BOOK_FILE
+from meshwit.peer.trust.profile_marks import is_marked
 
 
 @cache
@@ -37,3 +40,11 @@ def in_task() -> bool:
     tasks that wait like this one."""
     spec = getattr(sys.modules["__main__"], "__spec__", None)
     return spec is not None and spec.name == "meshwit.peer.exec.worker_main"
+
+
+def warn_unusable_members(folder: Path, mesh: Callable[[], MeshView]) -> None:
+    """Warn if the peer of this profile folder is rejected by its mesh, or cannot reach some members."""
+    if is_marked(folder):
+        with contextlib.suppress(PeerError):
+            for text in notice_texts(mesh().notices):
+                log_warning(text)

@@ -111,7 +111,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
             return
         answer = self._answer(node, request)
         if answer is not None:
-            self.send(address, encode_answer(payload[1:HEAD_BYTES], answer))
+            self.deliver(node, encode_answer(payload[1:HEAD_BYTES], answer))
         self.heard(node)
 
     def heard(self, node: Contact) -> None:

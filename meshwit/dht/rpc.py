@@ -24,6 +24,7 @@ from meshwit.dht.messages import (
 from meshwit.dht.node_bookkeeping import RoundTrips, ShunList
 from meshwit.dht.routing import Address, Contact
 from meshwit.dht.settings import DirectorySettings
+from meshwit.model.ids import PeerId
 
 Answered = Callable[[Contact, Any], None]
 """Called with the node and its response, or None if there was none."""
@@ -59,6 +60,8 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         self.round_trips = RoundTrips(settings)
         self.shunned = ShunList(settings)
         self.send = send
+        self.send_over_link: Callable[[PeerId, bytes], bool] = lambda _peer, _datagram: False
+        """Is offered each datagram first, for peers that UDP may not reach; True if it sent it."""
         self.closed = False
         self._outstanding: dict[bytes, _Call] = {}
 
@@ -103,6 +106,11 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         self.begin(node, request, answered)
         return future
 
+    def deliver(self, node: Contact, datagram: bytes) -> None:
+        """Send one datagram to a node."""
+        if not self.send_over_link(node.peer, datagram):
+            self.send(node.address, datagram)
+
     def handle_response(self, sender: bytes, datagram: bytes) -> Contact | None:
         """Handle a response; return the queried node, or None if unsolicited. Raises MalformedError."""
         message_id = datagram[1:HEAD_BYTES]
@@ -134,7 +142,7 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         call.sent_at = loop.time()
         wait_s = self.round_trips.try_s(call.node.id, call.attempt)
         call.timer = loop.call_later(wait_s, self._timeout, message_id)
-        self.send(call.node.address, call.datagram)
+        self.deliver(call.node, call.datagram)
 
     def _timeout(self, msg_id: bytes) -> None:
         call = self._outstanding.get(msg_id)

@@ -5,6 +5,7 @@ ALIVE. Only a member raises its own incarnation. These rules are ours, beyond SW
 
 - No peer declares another dead by the clock alone: one of its own probes must have failed since the suspicion.
 - A member that answered this peer lately does not become suspect or dead by claims of others: it is told, and refutes.
+- A member at another site is alive while its link is: probes can wait behind data for many seconds.
 - A closed connection followed by a refused one means death at once.
 """
 
@@ -226,7 +227,7 @@ class FailureDetector:
     def _weigh_suspicion(self, member: KnownMember, claim: MemberClaim, by: PeerId, sender: PeerId, now: float) -> None:
         fresh_s = self.state.config.fresh_s
         member.incarnation = max(member.incarnation, claim.incarnation)
-        if now - member.answered_at < fresh_s:
+        if member.vouched or now - member.answered_at < fresh_s:
             self.outbox.send_claims(member.id, [claim])
             return
         self._suspect(member, by, now)
@@ -295,7 +296,7 @@ class FailureDetector:
         member = self.state.table.members.get(peer)
         if suspicion is None or member is None or now < suspicion.until:
             return
-        if suspicion.failed:
+        if suspicion.failed and not member.vouched:
             self._die(member, DeathReason.UNRESPONSIVE, now)
         else:
             self.prober.probe(member, now)
@@ -307,7 +308,7 @@ class FailureDetector:
         why = DeathReason(claim.why) if claim.why else DeathReason.UNRESPONSIVE
         config = self.state.config
         lately = now - member.answered_at < (config.fresh_s if why is DeathReason.REFUSED else config.belief_s)
-        doubt = synced or (lately and (member.linked or why is DeathReason.UNRESPONSIVE))
+        doubt = synced or member.vouched or (lately and (member.linked or why is DeathReason.UNRESPONSIVE))
         if member.state is MemberState.ALIVE and doubt:
             member.incarnation = max(member.incarnation, claim.incarnation)
             self.outbox.send_claims(member.id, [claim])

@@ -37,6 +37,7 @@ class KnownMember:
         answered_at: time of its last answer, which shows that it also receives.
         round_trip_s: smoothed, of datagrams; None before the first.
         linked: a link to it is up.
+        vouched: its link is watched separately, so it counts as alive while that is up.
         closed_at: time at which its link closed without goodbye.
         died_at: time at which it was declared dead or left.
         datagrams_lost: consecutive probes that only its link answered.
@@ -59,6 +60,7 @@ class KnownMember:
         "round_trip_s",
         "salted",
         "state",
+        "vouched",
     )
 
     def __init__(self, peer: PeerId, raw: bytes, incarnation: int, now: float) -> None:
@@ -71,6 +73,7 @@ class KnownMember:
         self.answered_at = NEVER
         self.round_trip_s: float | None = None
         self.linked = False
+        self.vouched = False
         self.closed_at = NEVER
         self.connect_at = NEVER
         self.died_at = NEVER

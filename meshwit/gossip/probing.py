@@ -48,7 +48,7 @@ class PendingProbe:
         self.nacks = 0
 
 
-class Relay:
+class IndirectPing:
     """A ping sent on behalf of another peer."""
 
     __slots__ = ("asker", "asker_seq", "target")
@@ -73,7 +73,7 @@ class Prober:
         self.probes: dict[int, PendingProbe] = {}
         self.by_target: dict[PeerId, PendingProbe] = {}
         self.by_request: dict[int, PendingProbe] = {}
-        self.relays: dict[int, Relay] = {}
+        self.relays: dict[int, IndirectPing] = {}
         self._seq = state.rng.getrandbits(24)
 
     def next_probe(self, now: float) -> None:
@@ -103,6 +103,9 @@ class Prober:
         if probe is None:
             return
         state, member = self.state, probe.target
+        if member.vouched:
+            self.fail(seq, now)
+            return
         rest_s = max(state.period_s() * state.patience - probe.timeout_s, probe.timeout_s * 1.5)
         probe.request_seq = self._next_seq()
         self.by_request[probe.request_seq] = probe
@@ -122,6 +125,9 @@ class Prober:
         if probe is None:
             return
         self._forget(probe)
+        if probe.target.vouched:
+            self.answered(probe.target, now)
+            return
         if probe.asked >= 2 and probe.nacks == 0:
             self.state.awareness = min(self.state.config.awareness_max, self.state.awareness + 1)
         if probe.target.present:
@@ -197,7 +203,7 @@ class Prober:
             self.state.send(asker, Nack(message.seq), reliable=False)
             return
         seq = self._next_seq()
-        self.relays[seq] = Relay(asker, message.seq, target.id)
+        self.relays[seq] = IndirectPing(asker, message.seq, target.id)
         self.outbox.ping(target, seq, self.record_store.digests_for(target), loses_datagrams(target))
         within_s = min(message.within_ms / 1000, self.state.config.ping_timeout_max_s * 4)
         self.state.timers.at(now + within_s, Due.RELAY, seq)

@@ -187,13 +187,19 @@ class Gossip:
             self._anti_entropy.greet(member, peer, now)
         return self._state.take()
 
+    def vouch(self, peer: PeerId, round_trip_s: float | None) -> None:
+        """Count a linked member as alive until `link_down`, however late its answers are. None undoes it."""
+        if (member := self._state.table.members.get(peer)) is not None:
+            member.vouched = round_trip_s is not None
+            member.round_trip_s = round_trip_s or member.round_trip_s
+
     def link_down(self, peer: PeerId, now: float, evidence: Evidence) -> list[Effect]:
         """Handles the end of a link, or a failed dial."""
         self._links.discard(peer)
         member = self._state.table.members.get(peer)
         if member is None or not self._state.started:
             return self._state.take()
-        member.linked = False
+        member.linked = member.vouched = False
         match evidence:
             case Evidence.CLOSED:
                 self._failure_detector.closed(member, now)

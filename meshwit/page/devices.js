@@ -4,7 +4,7 @@ import { h } from './elements.js';
 import { button, doing } from './parts.js';
 import { ask, every, isOwners } from './peer.js';
 import { sharing } from './sharing.js';
-import { count, duration, number } from './texts.js';
+import { bytes, count, duration, number } from './texts.js';
 
 const HERE = ['alive', 'suspect'];
 
@@ -195,6 +195,8 @@ function facts(peer) {
     ...peer.gpus.slice(0, 2),
     peer.temperature_c !== null && `${Math.round(peer.temperature_c)} °C`,
     power,
+    peer.route && `Link: ${peer.relay ? `relayed by ${peer.relay}` : peer.route}`,
+    peer.route && `Traffic: ${bytes(peer.bytes_in)} in, ${bytes(peer.bytes_out)} out`,
     peer.round_trip_s !== null && !peer.me && `Ping: ${(1000 * peer.round_trip_s).toFixed(1)} ms`,
     peer.person && `Owner: ${peer.person}`,
   ].filter(Boolean);

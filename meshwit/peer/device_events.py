@@ -103,8 +103,9 @@ class DeviceEvents:
             Finding(
                 state="fail",
                 what=f"connection: none to {names}, though alive",
-                why="short messages arrive, nothing else does: a firewall, or a VPN or switch that drops large packets",
-                do=f"let TCP port {port} in on both devices; on a VPN, lower its MTU to 1280",
+                why="NAT or a firewall blocks it and no member relays, or a VPN or switch drops large packets",
+                do=f"let TCP port {port} in on one of the devices; across networks, update meshwit on both and on a "
+                "reachable member with --relay-rate above 0; on a VPN, lower its MTU to 1280",
             )
             if unlinked
             else None,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import logging
 import time
@@ -24,6 +25,7 @@ from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile
 from meshwit.peer.mesh.saved_state import load_state, save_state
+from meshwit.peer.trust.profile_marks import UNREACHABLE_FILE
 from meshwit.plugins.packages import ControllerPackage, advertised_version, package_of
 
 LOOK_EVERY_S: Final = 3.0
@@ -103,18 +105,21 @@ class DeviceWatch:
 
     async def _watch_addresses(self) -> None:
         """Watch addresses, and close links from those that disappear."""
-        before = own_hosts()
+        before, marker = own_hosts(), self._folder / UNREACHABLE_FILE
         while True:
             await asyncio.sleep(ADDRESSES_EVERY_S)
             interfaces = await asyncio.to_thread(current_interfaces)
             self._events.check_clocks(self._contact.clocks())
             self._events.check_network(interfaces)
-            self._events.check_connections(self._contact.unlinked(), self._own.profile.port)
+            unlinked = self._contact.unlinked()
+            self._events.check_connections(unlinked, self._own.profile.port)
+            with contextlib.suppress(OSError):
+                marker.touch(0o600) if unlinked else marker.unlink(missing_ok=True)
             if refresh_addresses(self._own, interfaces):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
             if (hosts := own_hosts()) != before and hosts:
                 before = hosts
-                self._contact.links.own_addresses_changed(hosts)
+                self._contact.moved(hosts)
 
     def _look_at_load(self, load: DeviceLoad) -> None:
         own_rest = self._own_rest()

@@ -34,6 +34,7 @@ from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.service import BlobError, BlobService
+from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
@@ -186,6 +187,7 @@ class JobEngine:
         self._exchange = BlobService(
             self.blobs, partial(self.routes.send_frame, Channel.BLOB), self.routes.__contains__, self.mesh.misbehaved,
             dial=self.mesh.reach, beside=self.routes.memory_transfer.store_of,
+            site=Site(self.me, self.mesh.is_remote, self.routes.peers),
         )  # fmt: skip
         stack.callback(self._exchange.close)
         runtime = ScriptRuntime(

@@ -30,7 +30,7 @@ from meshwit.peer.control.api import (
     RateView,
 )
 from meshwit.peer.control.options import JoinPrompt, RunnablePeer, UpError, UpOptions
-from meshwit.peer.control.views import RoleName
+from meshwit.peer.control.views import REPLY_PREFIX, RoleName
 from meshwit.peer.install_watch import InstallWatch
 from meshwit.peer.jobs.interrupted_jobs import InterruptedJobs
 from meshwit.peer.mesh.event_feed import EventFeed
@@ -228,7 +228,7 @@ class MeshPeer:
         persons = parts.persons.names()
         return [
             msgspec.structs.replace(view, person=persons.get(PeerId(view.id), ""), own=parts.is_own(PeerId(view.id)))
-            for view in peer_views([own, *others, *self._away()], __version__)
+            for view in map(parts.access.with_route, peer_views([own, *others, *self._away()], __version__))
         ]
 
     def mesh(self) -> MeshView:
@@ -249,6 +249,7 @@ class MeshPeer:
             port=parts.port,
             home=str(parts.home.folder),
             when=parts.when,
+            network=parts.access.view(),
             notices=parts.notices.standing(),
             offers=parts.persons.offers(),
         )
@@ -276,16 +277,30 @@ class MeshPeer:
             if kind == "code":
                 code, expires_in_s = parts.admissions.new_code(own=mine, role=granted)
                 return InviteView(kind="code", text=code, expires_in_s=expires_in_s, mesh=mesh, role=role or "")
-            token = parts.admissions.new_token(hours, parts.listening_at(), own=mine, role=granted)
+            await parts.access.wait_for_mapping()
+            token = parts.admissions.new_token(
+                hours, parts.access.entry_addresses(), outside=parts.access.outside_hosts(), own=mine, role=granted
+            )
         except ValueError as error:
             raise PeerError(str(error)) from error
-        return InviteView(kind="token", text=token, expires_in_s=hours * 3600, mesh=mesh, role=role or "")
+        return InviteView(
+            kind="token",
+            text=token,
+            expires_in_s=hours * 3600,
+            mesh=mesh,
+            role=role or "",
+            note=parts.access.token_note(),
+        )
 
     async def approve(self, name: str, mine: bool = False, role: RoleName | None = None) -> str:
         """Admit a waiting device, given by its name, id or words."""
+        wanted = name.strip().lower()
+        if wanted.startswith(REPLY_PREFIX):  # it opens a path and admits nobody
+            if mine or role:
+                raise PeerError("a reply code takes neither --mine nor --role", "give them to `meshwit invite --token`")
+            return await self.parts.access.accept_reply(wanted)
         self.parts.people.require(Right.MANAGE)
         granted = self.parts.people.invited_role(role, own=mine)
-        wanted = name.strip().lower()
         found = [
             (holder, each)
             for holder, each in self._pending()

@@ -25,6 +25,7 @@ from meshwit.gossip.effects import (
     MemberRecovered,
     MemberSuspected,
 )
+from meshwit.gossip.shared_state import loses_datagrams
 from meshwit.gossip.swim import Gossip
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
@@ -62,6 +63,7 @@ from meshwit.peer.mesh.saved_state import note_freed_name
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.policy.roles import Right
+from meshwit.peer.public_access import PublicAccess
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
 from meshwit.peer.system.memory_release import release_memory
 from meshwit.peer.trust.certificates import decode_chain, expelled_in
@@ -71,6 +73,7 @@ from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import Home
 from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.datagrams import DatagramKind, Datagrams
+from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
 from meshwit.peer.wire.sealing import Sealer
 from meshwit.plugins.discovery import installed
@@ -92,11 +95,12 @@ class Parts:
 
     Attributes:
         me: the id of this peer.
-        jobs, device_watch: available after `start`.
+        jobs, device_watch, access: available after `start`.
     """
 
     jobs: JobRequests
     device_watch: DeviceWatch
+    access: PublicAccess
 
     def __init__(
         self,
@@ -167,7 +171,7 @@ class Parts:
         self.admissions: Admissions = Admissions(
             keeper,
             self._names_of,
-            self.listening_at,
+            lambda: self.access.entry_addresses(),
             self._pending.changed,
             self.persons.admitted,
             lambda: self.policy.table.assigned,
@@ -206,12 +210,19 @@ class Parts:
         """Start all parts. `contacts` are addresses where members may be found, besides those in the address book."""
         self.jobs = jobs
         self.policy.on_roles = self._roles_changed
+        self.access = PublicAccess(self.contact, self._options, self.port)
+        self.directory.protocol.send_over_link = self._send_to_directory
+        self.links.on_message(
+            Channel.DIRECTORY, lambda link, raw: self.directory.received(link.peer, link.address, raw)
+        )
         self.links.on_join = self.admissions.serve
         self.datagrams.on_datagram(DatagramKind.DIRECTORY, self.directory.received)
         self.keeper.on_change.append(self._membership_changed)
         refresh_addresses(self._own, current_interfaces())
         self.contact.begin(self, self._own.profile)
         self.persons.begin()
+        self.spawn(self.access.map_port())
+        self.spawn(self.access.check_addresses())
         if self.me in self.keeper.membership.expelled:  # expelled during startup
             self._on_expelled(self.keeper.membership.mesh_name)
         await self.contact.finder.start(self.port, [*self._options.peers, *contacts])
@@ -224,6 +235,14 @@ class Parts:
         of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run(), self.bulletin.run()
         for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.undelivered > 0)):
             self.spawn(work)
+
+    def _send_to_directory(self, peer: PeerId, datagram: bytes) -> bool:
+        """Use the link where datagrams may not pass, unless the peer is too old to read them there."""
+        member = self.gossip.members.get(peer)
+        needs_link = self.is_remote(peer) or (member is not None and loses_datagrams(member))
+        if not needs_link or peer not in self.contact.traversal.statuses:
+            return False
+        return self.links.links[peer].send(Channel.DIRECTORY, datagram)
 
     def goodbye(self) -> None:
         """Tell all members that this peer stops."""
@@ -248,6 +267,7 @@ class Parts:
         await self.contact.finder.close()
         await self.directory.close()
         await self.links.close()
+        await self.contact.traversal.relay.close()
         self.gossip_service.close()
         self.datagrams.close()
         await self.book_file.close()
@@ -291,7 +311,7 @@ class Parts:
         """Address of a peer as text; empty if none is known."""
         link = self.links.links.get(peer)
         if link is not None and link.info.addresses:
-            return address_text((link.address[0], link.info.addresses[0][1]))
+            return address_text(link.address)
         return next(map(address_text, self.contact.addresses_of(peer)), "")
 
     @property
@@ -324,6 +344,10 @@ class Parts:
     def misbehaved(self, peer: PeerId, why: str) -> None:
         """Note a complaint about a peer that broke the rules."""
         self.complaints.add(peer, why)
+
+    def is_remote(self, peer: PeerId) -> bool:
+        """True for a linked peer at another site."""
+        return peer in self.roster.paths
 
     async def reach(self, peer: PeerId) -> None:
         """Try to open a link to a member."""
@@ -363,6 +387,10 @@ class Parts:
         """The link to a peer has ended."""
         self.bulletin.link_down(peer)
         self.jobs.link_down(peer)
+
+    def path_measured(self, peer: PeerId) -> None:
+        """The path to a linked peer has changed."""
+        self.jobs.path_measured(peer)
 
     def other_mesh_seen(self, sighting: Sighting) -> None:
         """A member of another mesh was seen nearby."""

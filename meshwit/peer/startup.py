@@ -25,6 +25,8 @@ from meshwit.bench.program_requirements import FINDS_PROGRAMS
 from meshwit.bench.resources import (
     device_supply,
 )
+from meshwit.extras import install_command
+from meshwit.lazy import is_installed
 from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerApi
@@ -34,11 +36,14 @@ from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import JobRequests, sandbox_of, settings_of
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
+from meshwit.peer.mesh.lan.interfaces import local_networks
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
+from meshwit.peer.mesh.membership.reply_exchange import plan_exchange
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile, encode, plain
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
+from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.people.routes import people_routes
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
@@ -83,12 +88,15 @@ async def running_parts(
         UpError: the peer cannot start.
         TrustError: a file of the profile cannot be used.
     """
+    if options.map_port and not is_installed(port_mapping.LIBRARY):
+        raise UpError("--map-port needs a package that is not installed", install_command("router"))
     saved = load_state(profile.folder)
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
         saved, name=options.name, slots=options.slots, properties=options.properties or {},
         resources=options.resources or {}, sandbox=bool(options.sandbox), sandbox_limits=options.sandbox_limits,
         functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
+        public_addresses=options.public_addresses or (), relay_rate=options.relay_rate,
     )  # fmt: skip
     save_state(profile.folder, chosen)  # admission may take days
     membership = profile.load_membership()
@@ -112,11 +120,12 @@ async def running_parts(
 
     async with AsyncExitStack() as stack:
         links = Links(profile.key, TlsTransport(profile.certificate_file, profile.key_file), keeper, info)
+        links.networks = local_networks
         stack.push_async_callback(links.close)
         datagrams = Datagrams(sealer, keeper.is_expelled)
         stack.callback(datagrams.close)
         cut_off = runtime_file.read(profile.folder) is not None
-        place = MeshPlace(membership) if membership is not None else None
+        place = _known_place(membership, options, prompt) if membership is not None else None
         if place is not None:  # nobody should wait for a device whose admission is pending
             runtime_file.write(profile.folder, runtime_file.starting())
 
@@ -127,7 +136,7 @@ async def running_parts(
 
         if place is None:
             _check_port(options.port)  # before a mesh is founded or joined in vain
-            search = MeshSearch(home, profile, options, prompt, links.open_join, name or host_name())
+            search = MeshSearch(home, profile, options, prompt, links, name or host_name())
             place = await search.enter()
             keeper.adopt(msgspec.structs.replace(place.membership, open=options.open))
             prompt.say(place.told)
@@ -138,6 +147,8 @@ async def running_parts(
         except (ValueError, BrokenController, ControllerClash) as error:
             raise UpError(str(error)) from error
         book_file = AddressBookFile(profile.address_book_file)
+        if place.exchange is not None:
+            book_file.book.add_meeting(place.exchange.issuer, place.exchange.meeting)
         parts = Parts(
             home, keeper, links, sealer, datagrams, book_file, own, options, event_feed, on_expelled, on_merge
         )  # fmt: skip
@@ -209,6 +220,18 @@ def _check_member(membership: Membership, options: UpOptions) -> None:
             raise UpError(
                 f"this device is in the mesh {name}, the invite is for {token.mesh_name}", "leave first: meshwit leave"
             )
+
+
+def _known_place(membership: Membership, options: UpOptions, prompt: JoinPrompt) -> MeshPlace:
+    """A member's place. A token tells it where the mesh is now, after the addresses that it knew have changed."""
+    try:
+        token = read_token(options.invite, time.time())
+    except ValueError:
+        return MeshPlace(membership)
+    exchange = plan_exchange(token, membership.id, options.public_addresses) if options.public_addresses else None
+    if exchange is not None:
+        prompt.say(f"if the devices do not find each other: {exchange.instructions}")
+    return MeshPlace(membership, token.addresses, exchange=exchange)
 
 
 def _check_port(wanted: int) -> None:

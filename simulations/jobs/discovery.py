@@ -66,7 +66,7 @@ class SimulatedDiscovery:
         if prefix == ANNOUNCED:
             self._loop.call_later(self._rng.uniform(*ANSWER_S), self._send, ANSWERED, source)
         instance = payload.removeprefix(prefix).decode("ascii", "replace")
-        sighting = Sighting(MESH_HASH, (address_of(source),), PORT, instance)
+        sighting = Sighting(MESH_HASH, (address_of(self._network, source),), PORT, instance)
         news = self._sightings.add(sighting, "4", self._loop.time())
         if news is not None:
             self._found(news)
@@ -74,7 +74,7 @@ class SimulatedDiscovery:
 
     def _announce(self) -> None:
         for host in self._network.hosts:
-            if host is not self._host:
+            if host is not self._host and host.site == self._host.site:
                 self._send(ANNOUNCED, host)
 
     def _send(self, prefix: bytes, host: Host) -> None:

@@ -28,7 +28,7 @@ from meshwit.peer.wire.sealing import SALT_BYTES, Opened, Sealer
 from simulations.hosts import Host
 from simulations.jobs.clock import Clock
 from simulations.jobs.links import MESH, Membership, SimulatedLinks
-from simulations.jobs.transport import address_of, host_at
+from simulations.jobs.transport import address_of
 from simulations.keys import SimulatedKey, verify
 from simulations.network import Network
 
@@ -75,7 +75,8 @@ class SimulatedDatagrams:
 
     def send(self, address: Address, kind: int, payload: bytes) -> bool:
         """Send one datagram."""
-        self._network.send(self._host, host_at(self._network, address), self._sealer.seal(kind, payload))
+        if (target := self._network.routers.host_at(address[0], self._host)) is not None:
+            self._network.send(self._host, target, self._sealer.seal(kind, payload))
         return True
 
     def received(self, source: Host, datagram: bytes) -> None:
@@ -89,7 +90,7 @@ class SimulatedDatagrams:
             self.rejected[opened.why] += 1
             self._budget.spend(source.name, now)
         elif opened.kind in self._handlers:
-            self._handlers[opened.kind](opened.sender, address_of(source), opened.payload)
+            self._handlers[opened.kind](opened.sender, address_of(self._network, source, self._host), opened.payload)
 
 
 class WatchedGossip(GossipService):

@@ -56,7 +56,8 @@ class SimulatedLinks(Links):
 
         def about() -> PeerInfo:
             return PeerInfo(
-                id=key.id, key=key.public_key, name=host.name, addresses=(address_of(host),), datagram_counter=counter()
+                id=key.id, key=key.public_key, name=host.name, addresses=(address_of(network, host),),
+                datagram_counter=counter(),
             )  # fmt: skip
 
         self.streams = SimulatedStreams(host, clock, network)
@@ -65,6 +66,8 @@ class SimulatedLinks(Links):
         )  # fmt: skip
         self._clock = clock
         self._listener = self.streams.listener(self._settings, self._incoming)
+        self._listener.on_ticket = lambda ticket, stream: self.on_ticket(ticket, stream)
+        self.networks = lambda: [network.routers.network_of(host)]
         self._listener.start((), 0)
 
     def on_message(self, channel: int, handler: Handler) -> None:

@@ -63,9 +63,9 @@ class JobsMesh:
 
     # --- devices -----------------------------------------------------------------------------------------------------
 
-    def add(self, slots: int, speed: float) -> Device:
+    def add(self, slots: int, speed: float, site: str = "") -> Device:
         """Add a device without a process."""
-        host = self.network.add_host(f"peer{len(self.devices)}")
+        host = self.network.add_host(f"peer{len(self.devices)}", site)
         device = Device(SimulatedKey(host.name).id, host, slots, speed)
         self.devices.append(device)
         self._by_id[device.id] = device

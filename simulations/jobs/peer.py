@@ -137,7 +137,7 @@ class JobsPeer:
         self.contact.links.on_message(Channel.JOB, self._from_link)
         member = MemberProfile(
             device.name, Membership.chain.ljust(CHAIN_BYTES, b"."), slots=device.slots, meshwit="1.0.0",
-            addresses=(address_of(device.host)[0],), port=PORT,
+            addresses=(address_of(mesh.network, device.host)[0],), port=PORT,
             controllers=controllers_of(device.version) if device.has_lab or not device.admits_lacking else {},
         )  # fmt: skip
         with self.loop.running():
@@ -262,6 +262,10 @@ class JobsPeer:
     def _unlinked(self, peer: PeerId) -> None:
         if self.links.pop(peer, None) is not None:
             self.services.unlinked(peer)
+
+    def path_measured(self, peer: PeerId) -> None:
+        """The path to a linked peer has changed."""
+        self._peers.path_measured(peer)
 
     def member_event(self, event: MemberEvent) -> None:
         """Do nothing: events are not shown."""

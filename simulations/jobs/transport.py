@@ -8,51 +8,37 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache
-from ipaddress import IPv4Address
 from typing import Any, Final
 
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.host_limits import ConnectionGate
 from meshwit.peer.wire.link_errors import LinkError
+from meshwit.peer.wire.raw_streams import TICKET_MARK
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.transport import Accepting
 from simulations.hosts import DialFailure, End, Host
 from simulations.jobs.clock import Clock
+from simulations.jobs.raw_streams import SimulatedRawStreams
 from simulations.keys import SimulatedKey
 from simulations.network import Network
 
 TLS_BYTES: Final = 22
 PORT: Final = 7723
-FIRST: Final = IPv4Address("10.0.0.1")
 
 
-def address_of(host: Host) -> Address:
-    """Address of a host."""
-    return _numbered(host.index), PORT
-
-
-def host_at(network: Network, address: Address) -> Host:
-    """Host at an address."""
-    return network.hosts[_number(address[0])]
-
-
-@lru_cache(maxsize=4096)
-def _numbered(index: int) -> str:
-    return str(FIRST + index)
-
-
-@lru_cache(maxsize=4096)
-def _number(host: str) -> int:
-    return int(IPv4Address(host)) - int(FIRST)
+def address_of(network: Network, host: Host, seen_by: Host | None = None) -> Address:
+    """A host's own address, or the one that another host sees."""
+    return network.routers.address_of(host, seen_by), PORT
 
 
 class Transport(asyncio.Transport):
     """One end of a stream, for a connection. It accepts all data at once, since the stream has a queue."""
 
-    def __init__(self, end: End, connection: Connection, closed: Callable[[Transport], None]) -> None:
-        super().__init__({"peername": address_of(end.other.host)})
+    def __init__(
+        self, end: End, remote: Address, far: Host, connection: Connection, closed: Callable[[Transport], None]
+    ) -> None:
+        super().__init__({"peername": remote, "ssl_object": far})
         self.end = end
         self.connection = connection
         self._closed = closed
@@ -129,6 +115,7 @@ class SimulatedListener:
 
     def __init__(self, streams: SimulatedStreams, settings: LinkSettings, accepting: Accepting) -> None:
         self.turned_away = 0
+        self.on_ticket: Callable[[bytes, Any], bool] = lambda _ticket, _stream: False
         self._streams = streams
         self._accepting = accepting
         self._gate = ConnectionGate(settings.unproven_max, settings.unproven_per_host_max, settings.accepts_per_host_s)
@@ -178,13 +165,22 @@ class SimulatedStreams:
         self.clock = clock
         self.listening: SimulatedListener | None = None
         self.transports: dict[End, Transport] = {}
+        self.raw = SimulatedRawStreams(host, network)
+        self._silent: set[End] = set()
         self._host = host
         self._network = network
 
     async def dial(
         self, addresses: Sequence[Address], settings: LinkSettings, likely: Address | None
     ) -> tuple[End, Address]:
-        """Dial the host at the first of these addresses."""
+        """Dial the first of these addresses that leads to a host."""
+        routers = self._network.routers
+        hosts = ((each, routers.host_at(each[0], self._host)) for each in addresses)
+        address, target = next((each for each in hosts if each[1] is not None), (None, None))
+        if address is None or target is None:
+            refused = any(routers.refuses(host) for host, _ in addresses)
+            await asyncio.sleep(settings.refused_grace_s if refused else settings.connect_s)
+            raise LinkError("refused" if refused else "timeout", "no host has that address")
         answer: asyncio.Future[End | DialFailure] = asyncio.get_running_loop().create_future()
 
         def answered(result: End | DialFailure) -> None:
@@ -193,11 +189,17 @@ class SimulatedStreams:
             elif not isinstance(result, DialFailure):
                 result.close()
 
-        self._network.dial(self._host, host_at(self._network, addresses[0]), answered, settings.connect_s)
+        self._network.dial(self._host, target, answered, settings.connect_s)
         found = await answer
         if isinstance(found, DialFailure):
             raise LinkError("refused" if found is DialFailure.REFUSED else "timeout", "no peer listens there")
-        return found, addresses[0]
+        return found, address
+
+    async def accept(self, connection: Connection, stream: End, settings: LinkSettings) -> None:
+        """Use a relayed or punched end for a connection."""
+        if not stream.open:
+            raise ConnectionResetError
+        self.begin(stream, connection)
 
     async def open(self, connection: Connection, dialled: End, address: Address, settings: LinkSettings) -> None:
         """Use a dialled end for a connection."""
@@ -211,13 +213,17 @@ class SimulatedStreams:
         def closed(transport: Transport) -> None:
             self.transports.pop(transport.end, None)
 
-        transport = Transport(end, connection, closed)
+        remote = address_of(self._network, end.other.host, self._host)
+        transport = Transport(end, remote, self.raw.far_hosts.pop(end, end.other.host), connection, closed)
+        unread = self.raw.unread.pop(end, None)
+        while unread is not None and not unread.empty():
+            transport.received(unread.get_nowait())
         if not transport.is_closing():
             self.transports[end] = transport
 
     def server(self, connection: Connection) -> tuple[bytes, bytes]:
         """Certificate and key of the peer that was dialled."""
-        host = host_at(self._network, connection.remote)
+        host = connection.tls()
         return certificate_of(host), SimulatedKey(host.name).public_key
 
     def listener(self, settings: LinkSettings, accepting: Accepting) -> SimulatedListener:
@@ -227,18 +233,30 @@ class SimulatedStreams:
     # --- events of the network ---------------------------------------------------------------------------------------
 
     def accepted(self, end: End) -> None:
-        """Another peer has dialled."""
-        if self.listening is not None:
-            self.listening.accepted(end)
+        """Another peer has dialled; its first bytes show what for."""
+        self._silent.add(end)
 
     def received(self, end: End, payload: bytes) -> None:
         """Take data from a stream."""
+        if end in self.raw.unread:
+            self.raw.unread[end].put_nowait(payload)
+        elif end in self._silent and self.listening is not None:
+            self._silent.remove(end)
+            if not payload.startswith(TICKET_MARK):
+                self.listening.accepted(end)
+            elif self.listening.on_ticket(payload[1:], end):
+                self.raw.unread[end] = asyncio.Queue()
+            else:
+                end.close()
         transport = self.transports.get(end)
         if transport is not None:
             transport.received(payload)
 
     def broken(self, end: End) -> None:
         """A stream has ended."""
+        self._silent.discard(end)
+        if end in self.raw.unread:
+            self.raw.unread[end].put_nowait(b"")
         transport = self.transports.get(end)
         if transport is not None:
             transport.broken()

@@ -15,6 +15,7 @@ from simulations.scenarios.false_deaths import FROZEN, LOSS_5, LOSS_20
 from simulations.scenarios.forming import BUSY, JOIN_STORM, TRAFFIC, WIDE
 from simulations.scenarios.partitions import HALVES, ONE_WAY, SINGLE
 from simulations.scenarios.scheduling import SCHEDULING
+from simulations.scenarios.sites import SITES
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
 
 SCENARIOS: Final[Mapping[str, Scenario]] = {
@@ -41,6 +42,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         TAKEOVER,
         TAKEOVER_ONCE,
         TAKEOVER_PEOPLE,
+        *SITES,
         *JOB_COSTS,
     )
 }

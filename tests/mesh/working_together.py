@@ -22,7 +22,7 @@ import os
 import time
 from pathlib import Path
 
-from meshwit.plugins import Controller, Double, Int, String, activity
+from meshwit.plugins import Blob, Controller, Double, Int, String, activity
 
 AT_IMPORT = os.environ.get("SITE_NAME", "")
 
@@ -39,6 +39,12 @@ class Site(Controller):
             time.sleep(0.005)
         time.sleep(seconds)
         return os.environ["SITE_NAME"] + ":" + str(item)
+
+    @activity
+    def Read(self, item: Int, notes: String, data: Blob) -> Int:
+        """Like `Work`, once the blob has arrived; returns its length."""
+        self.Work(item, notes, 0.0)
+        return len(data.read())
 
     @activity
     def Imported(self) -> String:

@@ -18,6 +18,7 @@ from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PendingView
+from meshwit.peer.control.views import REPLY_PREFIX
 
 app = CommandLine()
 
@@ -25,7 +26,7 @@ app = CommandLine()
 @app.command()
 def approve(
     name: Annotated[
-        str, Argument(metavar="NAME", help="Name of the device, or its two words joined: otter-violin.")
+        str, Argument(metavar="NAME", help="Name of the device, its two words (otter-violin), or its reply code.")
     ] = "",
     mine: Annotated[
         bool, Option("--mine", help="Mark it as your device: each can then run any code on the other.")
@@ -41,6 +42,10 @@ def approve(
         waiting = found.mesh.pending
         if not name:
             _list(waiting, as_json=as_json)
+            return
+        if name.strip().lower().startswith(REPLY_PREFIX):
+            answer = found.client.approve(name, mine=mine, role=role)
+            print(json.dumps({"text": answer}) if as_json else answer, file=sys.stdout if as_json else sys.stderr)
             return
         if not waiting:
             raise CommandError("no device is waiting to join", "on that device: meshwit up")

@@ -102,4 +102,6 @@ def _show_token(made: InviteView, *, mine: bool) -> None:
         f"admits {devices} to {_destination(made)} within {valid}; keep it secret: everybody who has it can {do}",
         file=sys.stderr,
     )
+    if made.note:
+        print(made.note, file=sys.stderr)
     print(f"on a device: MESHWIT_INVITE=<token> meshwit up --background{' --mine' if mine else ''}", file=sys.stderr)

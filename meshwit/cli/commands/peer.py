@@ -17,6 +17,7 @@ from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.model.ids import short
 from meshwit.peer.control.api import PeerView
+from meshwit.peer.control.views import route_text, traffic_text
 
 app = CommandLine()
 
@@ -60,6 +61,8 @@ def peer_page(one: PeerView) -> Iterator[str]:
         "temperature": f"{one.temperature_c:.0f} °C" if one.temperature_c is not None else "",
         "address": one.address,
         "round trip": "" if one.me else round_trip_text(one).strip("-"),
+        "link": route_text(one),
+        "traffic": traffic_text(one),
         "system": one.system,
         "meshwit": one.version,
     }

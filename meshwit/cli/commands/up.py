@@ -30,7 +30,15 @@ from meshwit.client.device.background_peer import (
 from meshwit.client.device.startup_lock import (
     prepare_start,
 )
-from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host, read_properties, read_resources
+from meshwit.client.device.up_options import (
+    PORT_MAX,
+    read_functions,
+    read_host,
+    read_properties,
+    read_public_addresses,
+    read_relay_rate,
+    read_resources,
+)
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
@@ -104,7 +112,7 @@ def up(
         Option(metavar="HOST[:PORT]", help="Address of a member, if none is found automatically."),
     ] = None,
     when: Annotated[
-        Literal["always", "idle", "plugged-in"] | None,
+        Literal["always", "idle", "plugged-in", "never"] | None,
         Option(help="When this device works for others; always, until you choose. Remembered."),
     ] = None,
     invite: Annotated[
@@ -127,6 +135,19 @@ def up(
             help="Port for other peers; by default the one used before.",
         ),
     ] = 0,
+    public_address: Annotated[
+        list[str] | None,
+        Option(metavar="HOST[:PORT]", help="Address of this device on the internet; remembered, '' for none."),
+    ] = None,
+    map_port: Annotated[
+        bool, Option("--map-port", help="Ask the router, by UPnP, to forward a port while this peer runs.")
+    ] = False,
+    relay_rate: Annotated[
+        float | None,
+        Option(
+            metavar="MBIT", help="Limit for relaying between members, in Mbit/s: 100 at first, 0 for off. Remembered."
+        ),
+    ] = None,
     plain: Annotated[bool, Option("--plain", help="Print lines with their time instead of the live table.")] = False,
     log: Annotated[bool, Option("--log", help="Write these lines to the file peer.log, and ask nothing.")] = False,
     as_json: Annotated[
@@ -156,6 +177,9 @@ def up(
             mine=mine,
             person=person.strip(),
             port=port,
+            public_addresses=read_public_addresses(public_address),
+            relay_rate=read_relay_rate(relay_rate),
+            map_port=map_port,
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")

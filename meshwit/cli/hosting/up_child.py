@@ -98,6 +98,10 @@ class ChildPrompt(PlainPrompt):
         lines = approval_lines(words, name)
         self._child.waits("\n".join([*lines, "or run `meshwit up` without --background, to type a code instead"]))
 
+    def waiting(self, text: str) -> None:
+        """Show the text, and continue in the background."""
+        self._child.waits(text)
+
     def wrong_code(self, message: str) -> None:
         """Report why the code is wrong."""
         self._child.say(message)
@@ -134,6 +138,10 @@ class AskingChildPrompt(TerminalPrompt):
         finally:
             answer.cancel()
             ended.cancel()
+
+    def waiting(self, text: str) -> None:
+        """Show the text, and continue in the background."""
+        self._child.waits(text)
 
     def _nobody_answers(self) -> None:
         self._input_ended.set()

@@ -41,6 +41,10 @@ class PlainPrompt:
         never: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         return await never
 
+    def waiting(self, text: str) -> None:
+        """Show what the join is waiting for."""
+        self.say(text)
+
     def wrong_code(self, message: str) -> None:
         """Print why the code is wrong."""
         self.say(message)
@@ -125,6 +129,10 @@ class TerminalPrompt(PlainPrompt):
         finally:
             if question in self._questions:
                 self._questions.remove(question)
+
+    def waiting(self, text: str) -> None:
+        """Show what the join is waiting for."""
+        self.say(text)
 
     def wrong_code(self, message: str) -> None:
         """Print why the code is wrong."""

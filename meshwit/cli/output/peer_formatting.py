@@ -10,10 +10,25 @@ from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import count_text, duration_text, one_line
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import MeshView, PeerView
+from meshwit.peer.control.views import route_text, traffic_text
 
-HEADERS = ("name", "score", "share", "cores", "memory", "GPU", "load", "round trip", "seen", "person", "note")
+HEADERS = (
+    "name",
+    "score",
+    "share",
+    "cores",
+    "memory",
+    "GPU",
+    "load",
+    "round trip",
+    "link",
+    "traffic",
+    "seen",
+    "person",
+    "note",
+)
 RIGHT = ("score", "share", "cores", "memory", "load", "round trip")
-DROPPABLE = ("GPU", "round trip", "memory", "share", "cores", "note", "person", "score")
+DROPPABLE = ("traffic", "GPU", "round trip", "memory", "share", "cores", "link", "note", "person", "score")
 NOTE_CHARS_MAX = 160
 PERSON_CHARS_MAX = 80
 NOW_S = 5.0
@@ -52,6 +67,8 @@ def peer_cells(peer: PeerView) -> tuple[str, ...]:
         gpu_text(peer.gpus),
         load_text(peer) if here else "-",
         round_trip_text(peer) if here else "-",
+        one_line(route_text(peer), PERSON_CHARS_MAX),
+        traffic_text(peer),
         seen_text(peer),
         one_line(peer.person, PERSON_CHARS_MAX),
         one_line("; ".join(filter(None, (peer.note, sandbox and f"sandbox: {sandbox}"))), NOTE_CHARS_MAX),

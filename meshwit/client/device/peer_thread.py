@@ -61,6 +61,10 @@ class NullPrompt:
         never: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         return await never
 
+    def waiting(self, text: str) -> None:
+        """Show what the join is waiting for."""
+        self.say(text)
+
     def wrong_code(self, message: str) -> None:
         """Do nothing: no code is typed."""
 

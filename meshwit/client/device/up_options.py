@@ -10,11 +10,12 @@ from meshwit.bench.resources import (
 )
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import UpOptions
+from meshwit.peer.wire.addresses import is_unrouted, normalised
 
 PORT_MAX = 65535
 
 
-def read_host(text: str) -> tuple[str, int]:
+def read_host(text: str, option: str = "--peer") -> tuple[str, int]:
     """`den.local`, `192.168.1.5:7946`, `[fe80::1]:7946` or `fe80::1` as host and port; 0 where none is named.
 
     Raises:
@@ -32,8 +33,29 @@ def read_host(text: str) -> tuple[str, int]:
     fits = port == "" or (port.isascii() and port.isdecimal() and len(port) <= 5 and 0 < int(port) <= PORT_MAX)
     if not host or not fits or any(one.isspace() or one in "/@[]" for one in host):
         hint = "for example, den.local, 192.168.1.5:7946 or [fe80::1]:7946"
-        raise CommandError(f"--peer: `{text}` is not a host", hint)
+        raise CommandError(f"{option}: `{text}` is not a host", hint)
     return host, int(port or 0)
+
+
+def read_public_addresses(texts: Sequence[str] | None) -> tuple[tuple[str, int], ...] | None:
+    """Parse `--public-address`; None for no strings, empty for one empty string. Raises CommandError."""
+    if not texts:
+        return None
+    try:
+        found = tuple(normalised(*read_host(text, "--public-address")) for text in texts if text)
+    except ValueError as error:
+        raise CommandError(f"--public-address: {error}") from None
+    for host, _ in found:
+        if is_unrouted(host) or host in ("0.0.0.0", "::", "localhost"):
+            raise CommandError(f"--public-address: other networks cannot reach {host}", "use the router's address")
+    return found
+
+
+def read_relay_rate(mbit: float | None) -> float | None:
+    """Check `--relay-rate`. Raises CommandError."""
+    if mbit and not 1 <= mbit <= 100_000:
+        raise CommandError(f"--relay-rate: {mbit:g} is out of range", "use 1 to 100000 Mbit/s, or 0 not to relay")
+    return mbit
 
 
 def host_text(host: str, port: int) -> str:
@@ -116,6 +138,13 @@ def as_arguments(options: UpOptions) -> list[str]:
         arguments += ["--peer", host_text(host, port)]
     if options.when is not None:
         arguments += ["--when", options.when]
+    if options.public_addresses is not None:
+        for text in [host_text(*each) for each in options.public_addresses] or [""]:
+            arguments += ["--public-address", text]
+    if options.relay_rate is not None:
+        arguments += ["--relay-rate", str(options.relay_rate)]
+    if options.map_port:
+        arguments.append("--map-port")
     if options.port:
         arguments += ["--port", str(options.port)]
     flags = {"--open": options.open, "--new": options.new, "--mine": options.mine}

@@ -25,7 +25,7 @@ from meshwit.client.executor.direct_calls import DirectCalls
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
-from meshwit.client.working_alone import in_task, warn_working_alone
+from meshwit.client.working_alone import in_task, warn_unusable_members, warn_working_alone
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -152,7 +152,9 @@ class CallStreams:
         """Each stream with the caller snapshot it was opened for."""
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
-        if self._peer is None and not (here or in_task()):
+        if self._peer is not None:
+            warn_unusable_members(self._peer.folder, self._peer.mesh)
+        elif not (here or in_task()):
             warn_working_alone()
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)

@@ -6,7 +6,6 @@ its own `Session`. Modules that only one of these paths needs are imported lazil
 
 from __future__ import annotations
 
-import contextlib
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -19,14 +18,13 @@ from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.console import log_warning
 from meshwit.client.device.in_process_peer import ensure_peer
 from meshwit.client.jobs.sources import ScriptSource
-from meshwit.client.working_alone import in_task, notice_texts
+from meshwit.client.working_alone import in_task, warn_unusable_members
 from meshwit.codec import Codec, WireType
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.trust.profile_marks import is_marked
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
@@ -176,12 +174,9 @@ def _await_restart(client: ControlClient) -> bool:
 
 
 def _start(client: ControlClient, submit: Submit, codec: Codec, onlooker: job_submission.Onlooker) -> WatchedJob:
-    """Start a job; warn if the mesh rejects this device, since the job then runs only here."""
+    """Start a job; warn about members that it cannot use."""
     job = job_submission.start(client, submit, codec, onlooker)
-    if is_marked(client.folder):
-        with contextlib.suppress(PeerError):
-            for text in notice_texts(client.mesh().notices):
-                log_warning(text)
+    warn_unusable_members(client.folder, client.mesh)
     return job
 
 

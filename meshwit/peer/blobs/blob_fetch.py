@@ -26,6 +26,7 @@ from meshwit.peer.blobs.effects import Effect, KeepOutcome, SendBlobMessage
 from meshwit.peer.blobs.manifest import FetchRandom, Manifest, chunk_count
 from meshwit.peer.blobs.messages import HASH_BYTES, AskHashes, Chunk, Denial, HasChunks, Hashes, WantChunks
 from meshwit.peer.blobs.settings import BlobSettings
+from meshwit.peer.blobs.site_import import Site, SiteImport
 
 if TYPE_CHECKING:
     import numpy as np
@@ -60,6 +61,7 @@ class BlobFetch:
         settings: BlobSettings,
         linked: Callable[[PeerId], bool],
         room: Callable[[], int],
+        site: Site,
         now: float,
     ) -> None:
         self.hash = hash
@@ -74,6 +76,9 @@ class BlobFetch:
         self._settings = settings
         self._linked = linked
         self._room = room
+        self._site = site
+        self._has_asked_site = False
+        self.site_import = SiteImport(site.me)
         self._manifest_fetch = ManifestFetch(hash, size, self.count, settings.chunk_bytes)
         self._keeping: dict[int, ChunkSource] = {}
         self._checking = False
@@ -115,6 +120,26 @@ class BlobFetch:
             self.sources.heard_at = max(self.sources.heard_at, now)
         if not source.out and source.answer_since is None and now - source.asked_at > self._settings.ask_soon_s:
             self.sources.ask(source, now, out)
+
+    def decide_import(self, now: float, out: list[Effect]) -> bool:
+        """Decide whether to use the sources at other sites; True if the decision changed."""
+        for source in self.sources.values():
+            source.is_remote = self._site.is_remote(source.peer)
+        if not self._has_asked_site:
+            if not any(source.is_remote for source in self.sources.values()):
+                return False
+            self._has_asked_site = True
+            for peer in self._site.linked_peers():
+                if not self._site.is_remote(peer) and peer not in self.sources:
+                    self.add(peer, False, now, out)
+        changed = self.site_import.update(self.sources.live(now), now - self._progress_at)
+        if changed:
+            self._recount(now)
+            self._plan_all(now, out)
+        return changed
+
+    def _may_use(self, peer: PeerId) -> bool:
+        return self._linked(peer) and (self.site_import.is_importing or not self._site.is_remote(peer))
 
     # --- reports of sources ----------------------------------------------------------------------------------------
 
@@ -222,7 +247,7 @@ class BlobFetch:
                 source.whole = source.whole and not returned
             self._recount(now)
         elif why == Denial.ELSEWHERE and elsewhere is not None and elsewhere != peer:
-            until = now + self._settings.deferred_s if self._linked(elsewhere) else now
+            until = now + self._settings.deferred_s if self._may_use(elsewhere) else now
             self._picker.defer(returned, until, elsewhere)
             source.busy_until = now + self._settings.redirected_s
             self.add(elsewhere, False, now, out)
@@ -368,9 +393,11 @@ class BlobFetch:
         if self.over or manifest is None or source.has is None or not source.usable(now) or now < source.busy_until:
             return
         room = min(source.room, self._settings.window_fetch - self.busy, self._room())
-        if room <= 0 or not self._linked(source.peer) or source.digest != manifest.digest:
+        if room <= 0 or not self._may_use(source.peer) or source.digest != manifest.digest:
             return
-        indexes = self._picker.pick(source, room, now)
+        others = self._rarity_sources(now) if source.is_remote else ()
+        at_site = [each.has for each in others if each.has is not None and self.site_import.supplies(each)]
+        indexes = self._picker.pick(source, room, now, at_site)
         for index in indexes:
             source.ask(index, now)
         for insist in (False, True):
@@ -384,7 +411,9 @@ class BlobFetch:
             return []
         digest = self.manifest.digest
         return [
-            each for each in self.sources.live(now) if each.has is not None and each.digest == digest and not each.first
+            each
+            for each in self.sources.live(now)
+            if each.has is not None and each.digest == digest and not each.first and self._may_use(each.peer)
         ]
 
     def _recount(self, now: float) -> None:

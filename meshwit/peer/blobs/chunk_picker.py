@@ -43,11 +43,13 @@ class ChunkPicker:
         chance.shuffle(order)
         self._order = np.array(order, np.int64)
 
-    def pick(self, source: ChunkSource, room: int, now: float) -> list[int]:
-        """Choose at most `room` open chunks to request from a source; they are no longer open."""
+    def pick(self, source: ChunkSource, room: int, now: float, spared: Iterable[Mask] = ()) -> list[int]:
+        """Choose at most `room` open chunks to request from a source, except `spared` ones; they are no longer open."""
         if source.has is None or room <= 0:
             return []
         candidates = self.open & source.has
+        for each in spared:
+            candidates &= ~each
         if source.first:
             candidates &= self.rarity == 0
             for index, (until, _) in self.deferred.items():

@@ -27,6 +27,8 @@ class ChunkSource:
 
     Attributes:
         named: named by the user of the blob, not learned from other peers.
+        is_remote: it is at another site.
+        is_importing: it fetches the blob from another site than its own.
         whole: it reports that it has all chunks.
         digest: digest of its manifest; empty if unknown.
         has: the chunks that it has; None until it has answered.
@@ -41,7 +43,7 @@ class ChunkSource:
     def __init__(self, peer: PeerId, named: bool, now: float, settings: BlobSettings) -> None:
         self.peer = peer
         self.named = named
-        self.whole = False
+        self.whole = self.is_remote = self.is_importing = False
         self.digest = b""
         self.has: Mask | None = None
         self.asked: dict[int, float] = {}
@@ -63,6 +65,7 @@ class ChunkSource:
         """Apply its report of chunks. Chunks of a refuted manifest count as none."""
         with_manifest = bool(has.digest) and not refuted
         self.whole = has.whole
+        self.is_importing = has.importing
         self.digest = has.digest if with_manifest else b""
         if has.whole:
             self.has = np.ones(count, np.bool_)
@@ -117,7 +120,7 @@ class ChunkSource:
     @property
     def patience_s(self) -> float:
         """How long it may stay silent."""
-        return max(self._settings.silence_s, 4 * self.latency)
+        return max(self._settings.remote_silence_s if self.is_remote else self._settings.silence_s, 4 * self.latency)
 
     def silent(self, now: float) -> bool:
         """True if it owes something and has been silent for too long."""

@@ -14,6 +14,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, assert_never
 
+import msgspec
+
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId, id_text
 from meshwit.peer.blobs.blob_fetch import UNASKED, BlobFetch
@@ -45,6 +47,7 @@ from meshwit.peer.blobs.messages import (
     decode,
 )
 from meshwit.peer.blobs.settings import BlobSettings
+from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.uploads import BUSY_MS, FEW_CHUNKS, Uploads
 
 if TYPE_CHECKING:
@@ -75,7 +78,9 @@ class Exchange:
         chance: FetchRandom,
         linked: Callable[[PeerId], bool],
         settings: BlobSettings = BlobSettings(),  # noqa: B008
+        site: Site = Site(),  # noqa: B008
     ) -> None:
+        self._site = site
         self._chance = chance
         self._linked = linked
         self._settings = settings
@@ -117,6 +122,7 @@ class Exchange:
             settings=self._settings,
             linked=self._linked,
             room=self._room,
+            site=self._site,
             now=now,
         )
         self._held.pop(hash, None)
@@ -298,14 +304,16 @@ class Exchange:
             out.append(SendBlobMessage(peer, RefuseChunks(hash, [], Denial.ABSENT)))
             return
         fetchers = self._uploads.fetchers(hash, peer)
-        out.append(SendBlobMessage(peer, HasChunks(has.hash, has.size, has.whole, has.digest, has.bitmap, fetchers)))
+        out.append(SendBlobMessage(peer, msgspec.structs.replace(has, fetchers=fetchers)))
 
     def _has(self, hash: bytes) -> HasChunks | None:
         fetch = self._fetches.get(hash)
         if fetch is not None:
+            importing = fetch.site_import.is_importing
             if fetch.manifest is None:
-                return HasChunks(hash, fetch.size, False, b"")
-            return HasChunks(hash, fetch.size, False, fetch.manifest.digest, np.packbits(fetch.have).tobytes())
+                return HasChunks(hash, fetch.size, False, b"", importing=importing)
+            bitmap = np.packbits(fetch.have).tobytes()
+            return HasChunks(hash, fetch.size, False, fetch.manifest.digest, bitmap, importing=importing)
         held = self._held.get(hash)
         return None if held is None else HasChunks(hash, held.size, True, held.digest)
 
@@ -382,7 +390,9 @@ class Exchange:
         out.extend(SendBlobMessage(peer, message) for peer in self._uploads.followers(fetch.hash) if self._linked(peer))
 
     def _settled(self, fetch: BlobFetch | None, now: float, out: list[Effect]) -> list[Effect]:
-        """Remove a fetch that has ended from the list, once."""
+        """Tell the site if a fetch starts or stops importing, and remove one that has ended from the list, once."""
+        if fetch is not None and not fetch.over and fetch.decide_import(now, out) and (has := self._has(fetch.hash)):
+            out.extend(SendBlobMessage(each.peer, has) for each in fetch.sources.live(now) if not each.is_remote)
         if fetch is None or not fetch.over or self._fetches.get(fetch.hash) is not fetch:
             return out
         del self._fetches[fetch.hash]

@@ -59,7 +59,7 @@ class HasChunks(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """The chunks that a source has: all (`whole`), or those in `bitmap`, most significant bit first.
 
     `digest` is the hash of the list of chunk hashes, empty if the source has no list yet. `fetchers` asked for the blob
-    recently.
+    recently. `importing`: the source fetches the blob for its site.
     """
 
     hash: Hash
@@ -68,6 +68,7 @@ class HasChunks(msgspec.Struct, frozen=True, array_like=True, tag=2):
     digest: MaybeHash
     bitmap: Annotated[bytes, Meta(max_length=CHUNKS_MAX // 8)] = b""
     fetchers: Annotated[list[RawPeer], Meta(max_length=FETCHERS_MAX)] = []
+    importing: bool = False
 
 
 class AskHashes(msgspec.Struct, frozen=True, array_like=True, tag=3):

@@ -36,6 +36,7 @@ from meshwit.peer.blobs.manifest import Manifest
 from meshwit.peer.blobs.messages import Chunk, encode
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file, read_chunk
 from meshwit.peer.blobs.settings import BlobSettings
+from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import BlobStore
 
 THREADS: Final = 3
@@ -76,6 +77,7 @@ class BlobService:
         chance: random.Random | None = None,
         dial: Callable[[PeerId], Awaitable[None]] | None = None,
         beside: Callable[[PeerId], Path | None] = lambda _: None,
+        site: Site = Site(),  # noqa: B008 - immutable
     ) -> None:
         self.store = store
         self._send = send
@@ -85,7 +87,7 @@ class BlobService:
         self._beside = beside
         self._dialling: set[PeerId] = set()
         self._loop = asyncio.get_running_loop()
-        self._core = Exchange(chance or random.Random(), linked, settings)
+        self._core = Exchange(chance or random.Random(), linked, settings, site)
         self._pool = ThreadPoolExecutor(THREADS, "blobs")
         self._slots = asyncio.Semaphore(settings.fetches_max)
         self._fetches: dict[str, asyncio.Task[Path]] = {}

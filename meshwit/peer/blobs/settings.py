@@ -27,6 +27,8 @@ class BlobSettings(msgspec.Struct, frozen=True):
     """A source that takes longer gets a smaller window."""
     silence_s: float = 2.0
     """A source that owes an answer and is silent for this long, or for four times its latency, is set aside."""
+    remote_silence_s: float = 15.0
+    """The same at another site, where one chunk can take seconds and a repeated request doubles the traffic."""
     pause_s: float = 2.0
     """First pause of a silent source; doubled each time."""
     pause_max_s: float = 30.0

@@ -11,7 +11,7 @@ import msgspec
 from meshwit.peer.control.api import PeerApi
 from meshwit.system.sandbox.policy import SandboxLimits
 
-When = Literal["always", "idle", "plugged-in"]
+When = Literal["always", "idle", "plugged-in", "never"]
 
 
 class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -35,6 +35,9 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         person: name of the owner, if the device has none yet.
         port: port for other peers; 0 for the previous one, or any.
         for_command: it runs inside another command, and ends with it.
+        public_addresses: where other networks reach it, port 0 for its own; None for the previous ones.
+        relay_rate: limit for relaying in Mbit/s, 0 for no relaying; None for the previous one.
+        map_port: ask the router to forward a port.
     """
 
     home: Path | None = None
@@ -55,6 +58,9 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     person: str = ""
     port: int = 0
     for_command: bool = False
+    public_addresses: tuple[tuple[str, int], ...] | None = None
+    relay_rate: float | None = None
+    map_port: bool = False
 
 
 class JoinPrompt(Protocol):
@@ -68,6 +74,9 @@ class JoinPrompt(Protocol):
 
     async def code(self) -> str:
         """Ask for the code and return it as typed. May wait for ever, and be cancelled."""
+
+    def waiting(self, text: str) -> None:
+        """Show what somebody at another device must do; that may take long."""
 
     def wrong_code(self, message: str) -> None:
         """Report that the code is wrong; another one may be asked for."""

@@ -10,11 +10,15 @@ from typing import Final, Literal
 
 import msgspec
 
+from meshwit.bench.sizes import rough_size
+
 InviteKind = Literal["code", "token"]
 RoleName = Literal["admin", "member", "guest", "viewer"]
 May = Literal["look", "steer", "all"]
 """A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
+REPLY_PREFIX: Final = "meshwit-reply-"
+"""The start of a reply code, which `approve` takes in place of a name."""
 RUNS: Final = ("running", "paused")
 UNFINISHED: Final = (*RUNS, "interrupted", "held")
 OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
@@ -45,6 +49,9 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         person: name of the person whose device it is; empty for nobody's.
         own: it belongs to the same person as this peer.
         load_known: False if its system hides the CPU load; `busy_cores` is then 0.
+        route: how this peer reaches it: `local`, `direct` or `relayed`; empty without a link.
+        relay: name of the member that relays.
+        bytes_in, bytes_out: received and sent over the current link.
     """
 
     id: str = ""
@@ -76,6 +83,10 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     person: str = ""
     own: bool = False
     load_known: bool = True
+    route: str = ""
+    relay: str = ""
+    bytes_in: int = 0
+    bytes_out: int = 0
 
 
 class PersonDevice(msgspec.Struct, frozen=True):
@@ -163,6 +174,30 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     do: str = ""
 
 
+class NetworkView(msgspec.Struct, frozen=True, kw_only=True):
+    """This peer as seen from other networks.
+
+    Attributes:
+        public: the addresses that it announces to them.
+        proven: the addresses at which a member has dialled it back.
+        outside: the hosts that its connections come from.
+        checked: a member has tried to dial it back.
+        mapping_error: why `--map-port` failed.
+        relay_mbit: its limit for relaying, in Mbit/s.
+        relayed_bytes: relayed since it started.
+        circuits: links that it relays now.
+    """
+
+    public: list[str] = []
+    proven: list[str] = []
+    outside: list[str] = []
+    checked: bool = False
+    mapping_error: str = ""
+    relay_mbit: float = 0.0
+    relayed_bytes: int = 0
+    circuits: int = 0
+
+
 class MeshView(msgspec.Struct, frozen=True, kw_only=True):
     """The mesh, and this peer in it.
 
@@ -174,9 +209,10 @@ class MeshView(msgspec.Struct, frozen=True, kw_only=True):
         up_s: seconds since this peer started.
         port: port for other peers.
         home: the configuration folder.
-        when: when it works for others: `always`, `idle` or `plugged-in`.
+        when: when it works for others: `always`, `idle`, `plugged-in` or `never`.
         notices: problems on this device for its owner to fix.
         offers: devices claiming the same owner.
+        network: how other networks reach this peer.
     """
 
     name: str = ""
@@ -193,6 +229,7 @@ class MeshView(msgspec.Struct, frozen=True, kw_only=True):
     when: str = "always"
     notices: list[Finding] = []
     offers: list[OfferView] = []
+    network: NetworkView = NetworkView()
 
 
 class SharedLink(msgspec.Struct, frozen=True):
@@ -224,6 +261,7 @@ class InviteView(msgspec.Struct, frozen=True, kw_only=True):
         text: the code or the token.
         mesh: name of the mesh.
         role: the role that it grants; empty if it names none.
+        note: a limit on where the token works, with the remedy.
     """
 
     kind: InviteKind = "code"
@@ -231,6 +269,7 @@ class InviteView(msgspec.Struct, frozen=True, kw_only=True):
     expires_in_s: float = 0.0
     mesh: str = ""
     role: str = ""
+    note: str = ""
 
 
 class RateView(msgspec.Struct, frozen=True, kw_only=True):
@@ -348,3 +387,13 @@ def begins_name(name: str, start: str) -> bool:
     one may be gone."""
     rest = name.casefold().removeprefix(start.casefold())
     return name.casefold() != rest and re.fullmatch(r"-\d+", rest) is None
+
+
+def route_text(peer: PeerView) -> str:
+    """`local`, `direct` or `relayed by hub`; empty without a link."""
+    return f"relayed by {peer.relay}" if peer.relay else peer.route
+
+
+def traffic_text(peer: PeerView) -> str:
+    """The bytes received and sent; empty without a link."""
+    return f"{rough_size(peer.bytes_in)} in, {rough_size(peer.bytes_out)} out" if peer.route else ""

@@ -31,6 +31,9 @@ class JobMesh(Protocol):
     def knows_me(self, peer: PeerId) -> bool:
         """True if that device also recognizes the shared owner, and so runs any function for this one."""
 
+    def is_remote(self, peer: PeerId) -> bool:
+        """True for a linked peer at another site."""
+
     async def reach(self, peer: PeerId) -> None:
         """Tries to open a link to a member. Never raises."""
 
@@ -66,6 +69,10 @@ class NoMesh:
 
     def knows_me(self, peer: PeerId) -> bool:
         """False: it knows no other device."""
+        return False
+
+    def is_remote(self, peer: PeerId) -> bool:
+        """False: it knows no other site."""
         return False
 
     async def reach(self, peer: PeerId) -> None:

@@ -10,10 +10,12 @@ from collections.abc import Callable
 from functools import partial
 
 from meshwit.model.ids import PeerId, short
+from meshwit.model.network_path import NetworkPath, differs
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.roster import Roster
+from meshwit.peer.network.path_choice import spread_over_sites
 from meshwit.plugins.registry import OWN
 
 
@@ -34,6 +36,7 @@ class JobPeers:
     ) -> None:
         self._services = services
         self._roster = roster
+        self._offered_paths: dict[PeerId, NetworkPath | None] = {}
         self._linked_peers = linked_peers
         self._knows_me = knows_me
 
@@ -41,6 +44,16 @@ class JobPeers:
         """A peer is linked."""
         self._offer(peer)
         self._rank_standbys()
+        self.path_measured(peer)
+
+    def path_measured(self, peer: PeerId) -> None:
+        """Adapt leases and scheduling to the path to a linked peer."""
+        path = self._roster.paths.get(peer)
+        if self._services.replicated is not None:
+            self._services.replicated.replication.core.liveness.paths[peer] = path
+        if differs(path, self._offered_paths.get(peer)):
+            self._offer(peer)
+            self._rank_standbys()
 
     def link_down(self) -> None:
         """The link to a peer has ended."""
@@ -67,12 +80,13 @@ class JobPeers:
         speeds.report(peer, score=per_slot, benchmarks=benchmarks)
         if peer == self._services.me or peer not in self._linked_peers():
             return
+        path = self._offered_paths[peer] = self._roster.paths.get(peer)
         # A resting peer gets no new tasks, but it may finish those that it runs.
         resting = known.load is not None and bool(known.load.resting)
         leader_service.worker_changed(
             WorkerPeer(
                 peer, member.name or short(peer), 0 if resting else member.slots, member.capabilities,
-                member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer),
+                member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer), path=path,
             )
         )  # fmt: skip
 
@@ -85,14 +99,20 @@ class JobPeers:
         ranked: list[tuple[bool, bool, bool, float, PeerId]] = []
         for peer in self._linked_peers():
             member = self._roster.member(peer)
-            if member is not None and member.meshwit and self._services.policy.may_stand_by(peer):
+            if (
+                member is not None
+                and member.when != "never"
+                and member.meshwit
+                and self._services.policy.may_stand_by(peer)
+            ):
                 known = self._roster.known_peer(peer)
                 load = known.load
                 steady = load is None or (not load.resting and load.plugged_in is not False)
                 apart = own is None or member.device != own.device
                 alike = own is None or _others(member) == _others(own)
                 ranked.append((not apart, not alike, not steady, -known.scores.get("score", 0.0), peer))
-        self._services.replicated.replication.rank([peer for *_, peer in sorted(ranked)])
+        order = spread_over_sites([peer for *_, peer in sorted(ranked)], self._roster.paths)
+        self._services.replicated.replication.rank(order)
 
 
 def _others(member: profile.MemberProfile) -> dict[str, str]:

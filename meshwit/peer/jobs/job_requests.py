@@ -130,6 +130,10 @@ class JobRequests:
         self.engine.unlinked(peer)
         self._peers.link_down()
 
+    def path_measured(self, peer: PeerId) -> None:
+        """The path to a linked peer has changed."""
+        self._peers.path_measured(peer)
+
     def record_changed(self, owner: PeerId, topic: str) -> None:
         """Use a new record of a peer."""
         self._peers.record_changed(owner, topic)

@@ -8,6 +8,7 @@ import msgspec
 
 from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE, SANDBOX
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.sched.rate_model import RatePrior
 
 UNKNOWN_SPEED = RatePrior(1.0, 0.7)
@@ -24,6 +25,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
         speed_at: expected speed at an activity, per slot.
         home: True for the leader's device, which runs `local` activities and, if possible, single calls.
         own: True if signatures prove it has the same owner as the leader; each runs any function for the other.
+        path: the link to it; None at the leader's site.
     """
 
     id: PeerId
@@ -36,6 +38,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     own: bool = False
     plain_results: bool = False
     """It must return the results of Python calls without pickle."""
+    path: NetworkPath | None = None
 
     @property
     def takes_files(self) -> bool:

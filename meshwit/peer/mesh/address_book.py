@@ -12,7 +12,7 @@ import contextlib
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -20,7 +20,7 @@ from meshwit.model.ids import PeerId, is_id
 from meshwit.peer.mesh.lan.interfaces import IpNetwork, ip_address
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import write_private
-from meshwit.peer.wire.addresses import Address, from_socket, normalised, parse_address
+from meshwit.peer.wire.addresses import Address, from_socket, is_inside, normalised, parse_address
 
 DEFAULT_PORT: Final = 7723
 PORTS_TRIED: Final = 17
@@ -55,6 +55,7 @@ class PeerAddresses(msgspec.Struct, frozen=True):
         chain: its encoded certificates, once it has announced itself as a member. This keeps an offline member
             known across restarts, so it remains if the member that admitted it is expelled.
         left: its last message was a goodbye.
+        public: where it says that other sites can dial it.
     """
 
     name: str = ""
@@ -62,6 +63,15 @@ class PeerAddresses(msgspec.Struct, frozen=True):
     heard_at: float = 0.0
     chain: bytes = b""
     left: bool = False
+    public: tuple[Address, ...] = ()
+
+
+class Meeting(msgspec.Struct, frozen=True):
+    """A partner from an exchange of codes: its outside host, the port on both sides, and the time of the exchange."""
+
+    host: str
+    port: Annotated[int, msgspec.Meta(ge=1, le=65535)]
+    at: float
 
 
 class Book(msgspec.Struct, frozen=True):
@@ -69,6 +79,7 @@ class Book(msgspec.Struct, frozen=True):
 
     peers: dict[str, PeerAddresses] = {}
     hosts: tuple[KnownAddress, ...] = ()
+    meetings: dict[str, Meeting] = {}
 
 
 class AddressBook:
@@ -82,6 +93,7 @@ class AddressBook:
             if is_id(peer)
         }
         self._hosts = list(book.hosts[:HOSTS_MAX])
+        self.meetings = {PeerId(peer): each for peer, each in list(book.meetings.items())[:HOSTS_MAX] if is_id(peer)}
         self.version = 0
         """Grows with every change."""
 
@@ -134,8 +146,22 @@ class AddressBook:
         self._hosts = [KnownAddress(*address, max(now, entry.at)), *others][:HOSTS_MAX]
         self.version += 1
 
+    def set_public(self, peer: PeerId, public: tuple[Address, ...]) -> None:
+        """Record the public addresses of a known peer."""
+        entry = self._peers.get(peer)
+        if entry is not None and entry.public != public:
+            self._peers[peer] = msgspec.structs.replace(entry, public=public)
+            self.version += 1
+
+    def add_meeting(self, peer: PeerId, meeting: Meeting) -> None:
+        """Record an exchange of codes."""
+        self.meetings.pop(peer, None)
+        self.meetings = dict([*self.meetings.items(), (peer, meeting)][-HOSTS_MAX:])
+        self.version += 1
+
     def forget(self, peer: PeerId) -> None:
         """Removes a peer."""
+        self.meetings.pop(peer, None)
         if self._peers.pop(peer, None) is not None:
             self.version += 1
 
@@ -147,9 +173,9 @@ class AddressBook:
         entry = self._peers.get(peer, PeerAddresses())
 
         def rank(each: KnownAddress) -> tuple[bool, float]:
-            return not _inside(each.host, networks), -each.at if each.at <= now else 0.0
+            return not is_inside(each.host, networks), -each.at if each.at <= now else 0.0
 
-        return [each.address for each in sorted(entry.addresses, key=rank)]
+        return list(dict.fromkeys([*(each.address for each in sorted(entry.addresses, key=rank)), *entry.public]))
 
     def book(self, *, with_chains: bool = True) -> Book:
         """The content of the file."""
@@ -157,7 +183,7 @@ class AddressBook:
             str(peer): entry if with_chains else msgspec.structs.replace(entry, chain=b"")
             for peer, entry in self._peers.items()
         }
-        return Book(peers, tuple(self._hosts))
+        return Book(peers, tuple(self._hosts), {str(peer): each for peer, each in self.meetings.items()})
 
     def _put(
         self, peer: PeerId, name: str, addresses: Sequence[KnownAddress], heard_at: float, chain: bytes = b""
@@ -172,7 +198,8 @@ class AddressBook:
             else addresses
         )
         left = before is not None and before.left and heard_at == before.heard_at
-        entry = PeerAddresses(name, tuple(latest), heard_at, chain or (before.chain if before else b""), left)
+        kept = before or PeerAddresses()
+        entry = PeerAddresses(name, tuple(latest), heard_at, chain or kept.chain, left, kept.public)
         self._peers[peer] = entry
         if len(self._peers) > PEERS_MAX:
             del self._peers[min(self._peers, key=lambda each: self._peers[each].heard_at)]
@@ -271,11 +298,3 @@ async def resolve(address: Address, limit_s: float = RESOLVE_LIMIT_S) -> list[Ad
     except (OSError, UnicodeError) as error:
         raise OSError(f"no host is called {host!r} here: check the name, or use its IP address") from error
     return list(dict.fromkeys(from_socket(name) for *_, name in found))
-
-
-def _inside(host: str, networks: Sequence[IpNetwork]) -> bool:
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return False
-    return any(address in network for network in networks)

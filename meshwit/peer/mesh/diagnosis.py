@@ -12,9 +12,11 @@ from collections.abc import Iterator
 import msgspec
 
 from meshwit.peer.control.api import Finding
+from meshwit.peer.control.views import NetworkView, PeerView
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
-from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
+from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.network.findings import describe_links, diagnose_reach
 from meshwit.peer.wire.addresses import Address, address_text
 
 CLOCK_MIN_S = 1_767_225_600.0
@@ -72,6 +74,8 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
         open_keys: key files that other users can read.
         profile_faults: other faults of keys and memberships, each with its remedy.
         notices: faults that the running peer has met.
+        network: how other networks reach the running peer.
+        peers: its live members.
     """
 
     running: bool = False
@@ -100,6 +104,8 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     open_keys: tuple[str, ...] = ()
     profile_faults: tuple[tuple[str, str], ...] = ()
     notices: tuple[Finding, ...] = ()
+    network: NetworkView = NetworkView()
+    peers: tuple[PeerView, ...] = ()
 
 
 def diagnose_network(observed: Observations) -> list[Finding]:
@@ -113,6 +119,13 @@ def diagnose_network(observed: Observations) -> list[Finding]:
         *_multicast(observed),
         *_port(observed),
         *_others(observed),
+        *diagnose_reach(
+            observed.network,
+            reachable_addresses(observed.interfaces),
+            observed.port or DEFAULT_PORT,
+            is_alone=observed.peers_alive <= 1,
+        ),
+        *describe_links(observed.peers),
         *_meshes(observed),
         *_firewalls(observed),
         *_local_network(observed),

@@ -2,7 +2,7 @@
 
 All effects pass through `_perform`. A datagram goes to the address from which the peer was last heard, or to that of
 its link. A message that must arrive goes over the link, which is dialled if there is none; meanwhile a few messages
-wait.
+wait. Between sites, datagrams use the link too, since routers may not pass them.
 """
 
 from __future__ import annotations
@@ -147,7 +147,8 @@ class GossipService:
 
     def link_up(self, link: Link) -> None:
         """Handles a new link."""
-        self._heard_at[link.peer] = datagram_address(link)
+        if link.relay is None:
+            self._heard_at[link.peer] = datagram_address(link)
         waiting = self._waiting.pop(link.peer, ())
         self._perform(self.gossip.link_up(link.peer, self._loop.time()))
         for raw in waiting:
@@ -160,6 +161,8 @@ class GossipService:
 
     def dial_failed(self, peer: PeerId, error: LinkError) -> None:
         """Handles a failed dial, no matter which part of the peer dialled."""
+        if peer in self._links.links:
+            return
         self._waiting.pop(peer, None)
         evidence = _EVIDENCE_OF_FAILURE.get(error.kind, Evidence.UNREACHABLE)
         self._perform(self.gossip.link_down(peer, self._loop.time(), evidence))
@@ -225,7 +228,7 @@ class GossipService:
 
     def _send(self, peer: PeerId, raw: bytes, *, reliable: bool) -> None:
         link = self._links.links.get(peer)
-        if not reliable:
+        if not reliable and (link is None or link.route == "local"):
             address = self._heard_at.get(peer)
             if address is None and link is None:
                 address = next(iter(self._addresses(peer)), None)

@@ -7,12 +7,24 @@ peers use this class too, over a simulated network.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from meshwit.gossip.effects import MemberDied, MemberForgotten, MemberJoined, MemberLeft, MemberRecovered, RecordChanged
+import msgspec
+
+from meshwit.gossip.effects import (
+    Connect,
+    MemberDied,
+    MemberForgotten,
+    MemberJoined,
+    MemberLeft,
+    MemberRecovered,
+    RecordChanged,
+)
+from meshwit.gossip.members import MemberState
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
@@ -23,7 +35,12 @@ from meshwit.peer.mesh.member_finder import MemberFinder, Nearby
 from meshwit.peer.mesh.neighbour_selection import LINKS_MAX, wanted_links
 from meshwit.peer.mesh.peer_views import UNLINKED_AFTER_S
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile
+from meshwit.peer.mesh.remote_members import RemoteMembers
 from meshwit.peer.mesh.roster import Roster
+from meshwit.peer.network.messages import PUBLIC_TOPIC, decode_public
+from meshwit.peer.network.path_monitor import PathMonitor
+from meshwit.peer.network.remote_links import RemoteLinks
+from meshwit.peer.network.traversal import Traversal
 from meshwit.peer.system.delayed_call import DelayedCall
 from meshwit.peer.trust.certificates import Chain, decode_chain
 from meshwit.peer.wire.addresses import Address
@@ -37,6 +54,7 @@ LATELY_S: Final = 3 * 86_400.0
 """How long an offline member is expected to return."""
 SECOND_DIAL_S: Final = 1.5
 """Of two peers the one with the lower id dials; the other dials only if there is no link after this time."""
+REDIALLED_DEAD_MAX: Final = 16
 SETTLE_S: Final = 0.05
 """Wait after a change of members before links are chosen again: changes come in bursts."""
 
@@ -52,6 +70,9 @@ class ContactListener(Protocol):
 
     def link_down(self, peer: PeerId) -> None:
         """The link to a peer has ended."""
+
+    def path_measured(self, peer: PeerId) -> None:
+        """A linked peer's entry in `Roster.paths` has changed."""
 
     def member_event(self, event: MemberEvent) -> None:
         """A member joined, left, died or came back."""
@@ -91,6 +112,7 @@ class MemberContact:
     Attributes:
         roster: the latest records of each member.
         finder: looks for members.
+        traversal: links to members behind NAT.
     """
 
     def __init__(
@@ -122,9 +144,15 @@ class MemberContact:
         self.finder = MemberFinder(
             mesh_hash, links, self.book, make_nearby(self._sighted),
             spawn=spawn, addresses_of=self.reachable, tell=tell,
-            book_changed=book_file.changed, other_mesh_seen=self._other_mesh_seen,
+            book_changed=book_file.changed, other_mesh_seen=self._other_mesh_seen, wall=wall,
         )  # fmt: skip
-        self._neighbour_links = NeighbourLinks(me, links, self._linkable, self.addresses_of)
+        self._neighbour_links = NeighbourLinks(me, links, self.linkable, self.addresses_of)
+        self.traversal = Traversal(me, links, self, spawn)
+        self.remote_members = RemoteMembers(
+            me, links, self.book, spawn=spawn, alive=self.linkable, is_expelled=is_expelled, wall=wall
+        )
+        self._remote_links = RemoteLinks(self._path_measured)
+        self._spawn = spawn
         self._announced_load = AnnouncedLoad()
         self._loop = asyncio.get_running_loop()
         self._unlinked_at: dict[PeerId, float] = {}
@@ -136,6 +164,8 @@ class MemberContact:
         """Announces this peer on all links from now on; `listener` receives the events."""
         self._listener = listener
         self.links.report_to(self)
+        self.links.on_rerouted = self._rerouted
+        self._spawn(self.remote_members.run())
         payload = profile.encode(member)
         self.gossip_service.start(payload)
         self._learn(self.me, profile.MEMBER, payload)
@@ -154,7 +184,36 @@ class MemberContact:
         """Returns the same for a peer that may be dialled; nothing for an expelled one."""
         return [] if self._is_expelled(peer) else self.addresses_of(peer)
 
-    def _linkable(self) -> list[PeerId]:
+    def public_of(self, peer: PeerId) -> Sequence[Address]:
+        """Where a member says that other sites can dial it."""
+        entry = self.book.peers.get(peer)
+        return entry.public if entry is not None else ()
+
+    def is_on_battery(self, peer: PeerId) -> bool:
+        """True if a member reports that it is not plugged in."""
+        load = self.roster.load(peer)
+        return load is not None and load.plugged_in is False
+
+    def announce_public(self, addresses: Sequence[Address]) -> None:
+        """Publish this device's public addresses."""
+        self.publish(PUBLIC_TOPIC, msgspec.msgpack.encode(addresses))
+
+    def relay_found(self) -> None:
+        """Dial the members without a link again, including those that were lost most recently."""
+        self.links.redial_now()
+        dead = [each for each in self.gossip_service.gossip.members.values() if each.state is MemberState.DEAD]
+        latest = sorted(dead, key=lambda each: -each.died_at)[:REDIALLED_DEAD_MAX]
+        self.gossip_service.run(lambda _gossip, _now: [Connect(each.id) for each in latest])
+
+    def moved(self, hosts: Collection[str]) -> None:
+        """Handle a change of this device's addresses; `hosts` are all that it has now."""
+        self.links.own_addresses_changed(hosts)
+        self.remote_members.moved()
+        self.traversal.reachability.forget_observations()
+        self.traversal.check_addresses()
+
+    def linkable(self) -> list[PeerId]:
+        """The members that are alive and not expelled."""
         return [member.id for member in self.gossip_service.gossip.alive() if not self._is_expelled(member.id)]
 
     def chains(self) -> dict[PeerId, Chain]:
@@ -248,15 +307,41 @@ class MemberContact:
             return
         self._sealer.expect(link.peer, link.info.datagram_counter)
         self._unlinked_at.pop(link.peer, None)
-        if link.info.addresses:
-            self.book.add_reached(link.peer, (link.address[0], link.info.addresses[0][1]), self._wall(), link.info.name)
-            self._book_file.changed()
+        self._note_route(link)
         self.gossip_service.link_up(link)
+        self.traversal.link_up(link)
         self._listener.link_up(link)
+
+    def _rerouted(self, link: Link) -> None:
+        self._note_route(link)
+        self.traversal.refresh()
+        self._listener.path_measured(link.peer)
+
+    def _note_route(self, link: Link) -> None:
+        if link.info.addresses and link.relay is None:
+            self.book.add_reached(link.peer, link.address, self._wall(), link.info.name)
+            self._book_file.changed()
+        self._remote_links.watch(link)
+        self._store_path(link, self._remote_links.monitors.get(link.peer))
+
+    def _path_measured(self, link: Link, monitor: PathMonitor) -> None:
+        self._store_path(link, monitor)
+        self._listener.path_measured(link.peer)
+
+    def _store_path(self, link: Link, monitor: PathMonitor | None) -> None:
+        self.gossip_service.gossip.vouch(link.peer, None if monitor is None else link.round_trip_s)
+        if monitor is None:
+            self.roster.paths.pop(link.peer, None)
+        else:
+            delay_s = monitor.patience_s + link.backlog_s
+            self.roster.paths[link.peer] = NetworkPath(monitor.round_trip_s, monitor.bytes_per_s, delay_s)
 
     def link_down(self, peer: PeerId, end: LinkEnd) -> None:
         """Handles the end of a link."""
         self._unlinked_at[peer] = self._loop.time()
+        self._remote_links.unwatch(peer)
+        self.roster.paths.pop(peer, None)
+        self.traversal.link_down(peer)
         self.gossip_service.link_down(peer, end)
         self._listener.link_down(peer)
 
@@ -281,6 +366,7 @@ class MemberContact:
                 return
             case MemberForgotten(peer=peer):
                 self.roster.forget(peer)
+                self.traversal.forget(peer)
                 self._unlinked_at.pop(peer, None)
             case MemberDied(peer=peer):
                 self._neighbour_links.member_died(peer)
@@ -301,8 +387,12 @@ class MemberContact:
         if topic == profile.MEMBER and member is not None:
             listening = [(host, member.port) for host in member.addresses]
             self.book.add_announced(owner, listening, self._wall(), member.name, member.chain)
+        elif topic == PUBLIC_TOPIC:
+            self.book.set_public(owner, decode_public(payload))
+        if topic in (profile.MEMBER, PUBLIC_TOPIC):
             self._book_file.changed()
             self._neighbour_links.addresses_changed(owner)
+            self.traversal.retry_upgrade(owner)
         self._listener.record_changed(owner, topic, payload)
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
@@ -65,7 +64,9 @@ class MemberFinder:
         tell: Callable[[str, str], None],
         book_changed: Callable[[], None],
         other_mesh_seen: Callable[[Sighting], None],
+        wall: Callable[[], float],
     ) -> None:
+        self._wall = wall
         self._mesh = mesh
         self._links = links
         self._book = book
@@ -166,6 +167,6 @@ class MemberFinder:
                 self._notify("unreachable", why if where in why else f"{where}: {why}")
         else:
             self._told.pop(address, None)
-            self._book.add_host(address, time.time())
+            self._book.add_host(address, self._wall())
             self._book_changed()
             _log.info("%s answers at %s", link.info.name, address_text(address))

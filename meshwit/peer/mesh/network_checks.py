@@ -145,6 +145,8 @@ async def observe(
         disk=disk,
         open_keys=tuple(keys),
         profile_faults=tuple(await asyncio.to_thread(_profile_errors, folder)),
+        network=(mesh or MeshView()).network,
+        peers=tuple(others_known),
         notices=tuple(mesh.notices) if mesh else (),
     )
 

@@ -44,7 +44,7 @@ class MemberProfile(msgspec.Struct, frozen=True):
         protocols: lowest and highest supported version.
         system: human-readable, e.g. `Linux 6.1, x86_64`.
         slots: number of concurrent tasks.
-        when: when the device may work for others: `always`, `idle` or `plugged-in`.
+        when: when the device may work for others: `always`, `idle`, `plugged-in` or `never`.
     """
 
     name: str

@@ -8,6 +8,7 @@ from typing import Final
 
 from meshwit.bench.scores import decode_scores
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.control.api import PendingView
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.peer_views import KnownPeer
@@ -37,6 +38,8 @@ class Roster:
 
     def __init__(self) -> None:
         self._records: dict[PeerId, PeerRecords] = {}
+        self.paths: dict[PeerId, NetworkPath] = {}
+        """The measured path to each linked peer at another site."""
 
     def store(self, peer: PeerId, topic: str, payload: bytes) -> None:
         """Stores the payload of a record; an empty payload withdraws it. Ignores other topics."""

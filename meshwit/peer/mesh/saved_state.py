@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -41,6 +41,8 @@ class SavedState(msgspec.Struct, frozen=True):
         freed_name: name of a removed member, which this peer now uses without a numeric suffix.
         rests_until: end of `meshwit rest`, in seconds since 1970.
         when: when it works for others.
+        public_addresses: where other networks reach it.
+        relay_rate: limit for relaying in Mbit/s; None if unset.
     """
 
     name: str = ""
@@ -54,6 +56,8 @@ class SavedState(msgspec.Struct, frozen=True):
     resources: dict[str, int] = {}
     sandbox: bool = False
     sandbox_limits: SandboxLimits | None = None
+    public_addresses: tuple[tuple[str, int], ...] = ()
+    relay_rate: Annotated[float, msgspec.Meta(ge=0)] | None = None
 
     def completed(self, options: UpOptions) -> UpOptions:
         """Fill unset startup options from the saved ones."""
@@ -67,6 +71,8 @@ class SavedState(msgspec.Struct, frozen=True):
             sandbox=self.sandbox if options.sandbox is None else options.sandbox,
             sandbox_limits=options.sandbox_limits or self.sandbox_limits,
             when=options.when or self.when,
+            public_addresses=self.public_addresses if options.public_addresses is None else options.public_addresses,
+            relay_rate=self.relay_rate if options.relay_rate is None else options.relay_rate,
         )
 
 

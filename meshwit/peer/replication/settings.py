@@ -13,6 +13,9 @@ PATIENCE_MAX: Final = 8
 """Maximum silence, in multiples of `SILENCE_S`; a job's first leader gets one, the second two."""
 GRACE_S: Final = 0.25
 """Lease of a leader after the connection to it ended: a link that is replaced by a better one is back sooner."""
+RELINK_S: Final = 2.0
+RELINK_ROUND_TRIPS: Final = 8
+"""Together they replace `GRACE_S` for a leader at another site, whose link also ends when its relay stops."""
 BUSY_S: Final = 10.0
 """Longest extension of the lease while other data comes from the leader: a heartbeat waits behind the data that was
 sent before it, which is 8 MiB at most."""

@@ -2,7 +2,8 @@
 
 A leader's lease expires `SILENCE_S` after its last heartbeat, or `GRACE_S` after its connection closed. The allowed
 silence grows with each takeover, so that a job whose large values stall every leader does not circulate. Standbys
-take over in order, `STAGGER_S` apart, so the first is announced before the second starts.
+take over in order, `STAGGER_S` apart, so the first is announced before the second starts. A leader at another site
+also gets the measured delay of its link, and the time to link again through a relay.
 """
 
 from __future__ import annotations
@@ -10,9 +11,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Set
 
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.replication.failover_states import FailoverState
-from meshwit.peer.replication.settings import BUSY_S, GRACE_S, PATIENCE_MAX, SILENCE_S, STAGGER_S, WAKE_S
+from meshwit.peer.replication.settings import (
+    BUSY_S,
+    GRACE_S,
+    PATIENCE_MAX,
+    RELINK_ROUND_TRIPS,
+    RELINK_S,
+    SILENCE_S,
+    STAGGER_S,
+    WAKE_S,
+)
 from meshwit.peer.replication.tracked_job import TrackedJob
 
 
@@ -21,11 +32,13 @@ class Liveness:
 
     Attributes:
         spoke_at: when a peer last sent anything, a piece of a large file included: its heartbeats may wait behind that.
+        paths: the last known path to each peer; None at this site.
         woke_at: when this device last woke from sleep.
     """
 
     def __init__(self) -> None:
         self.spoke_at: dict[PeerId, float] = {}
+        self.paths: dict[PeerId, NetworkPath | None] = {}
         self.woke_at = float("-inf")
 
     def spoke(self, peer: PeerId, now: float) -> None:
@@ -53,11 +66,17 @@ def takeover_due(job: TrackedJob, me: PeerId, linked: Set[PeerId], liveness: Liv
         return None
     # A standby that was appointed but not announced before the leader was lost comes after the announced ones.
     ahead = job.standbys[: job.standbys.index(me)] if me in job.standbys else job.standbys
-    wait = STAGGER_S * sum(peer in linked for peer in ahead)
+    paths = [liveness.paths.get(peer) for peer in ahead if peer in linked]
+    wait = sum(STAGGER_S + (2 * each.round_trip_s if each else 0.0) for each in paths)
     heard_at, left_at = job.lease.heard_at, job.lease.left_at
     spoke_at = min(liveness.spoke_at.get(job.term.leader, heard_at), heard_at + BUSY_S)
     silent = max(heard_at, spoke_at) + SILENCE_S * min(job.term.epoch, PATIENCE_MAX) + wait
-    due = silent if left_at is None else min(silent, left_at + GRACE_S + wait)
+    if (path := liveness.paths.get(job.term.leader)) is None:
+        due = silent if left_at is None else min(silent, left_at + GRACE_S + wait)
+    elif left_at is None:
+        due = silent + path.delay_s
+    else:
+        due = left_at + RELINK_S + RELINK_ROUND_TRIPS * path.round_trip_s + wait
     return due if heard_at > liveness.woke_at else max(due, liveness.woke_at + WAKE_S + wait)
 
 

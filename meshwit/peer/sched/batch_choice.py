@@ -48,6 +48,8 @@ class BatchChoice:
 
     def ahead(self, holder: Holder) -> int:
         """Batches per slot of a peer: a running one, and usually a waiting one."""
+        if holder.path is not None and self._forecast.config.send_s and not self._forecast.rates.measured:
+            return 1  # large items would fill the uplink before it is known whether sending them pays
         return 2 if not self._singly and self._forecast.prefetches(holder) else 1
 
     def choose(self, holder: Holder, now: float) -> tuple[Sequence[int], float, Reason] | None:
@@ -98,11 +100,13 @@ class BatchChoice:
         if self._singly:
             return 0.0, 1
         if not forecast.rates.measured:
+            if holder.path is not None and config.send_s:
+                return float("inf"), 1
             first = forecast.pending.count // (_FIRST_BATCHES * max(1, forecast.slots))
             return float("inf"), max(1, min(first, config.batch_items_max))
         message_s = 2 * config.message_s * forecast.slots
         pace = forecast.pace_s(holder)
-        by_time = max(config.batch_s, message_s / config.load_max) / pace
+        by_time = max(config.batch_s, message_s / config.load_max, 2 * forecast.round_trip_s(holder)) / pace
         if self._shrinking:
             share = forecast.pending.work / pace / max(1e-12, forecast.speed)
             by_time = min(by_time, max(share / 2, max(config.batch_min_s, message_s) / pace))

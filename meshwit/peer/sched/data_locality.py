@@ -145,4 +145,4 @@ class MovingForecast(Forecast):
         self._grouped = pending
 
     def moving_s(self, holder: Holder, items: Iterable[int]) -> float:
-        return self._grouped.moving_s(holder.peer, items)
+        return self._grouped.moving_s(holder.peer, items) * self.slowdown(holder)

@@ -6,12 +6,13 @@ import heapq
 from collections.abc import Iterable
 from typing import Final
 
-from meshwit.peer.sched.config import SchedulerConfig
+from meshwit.peer.sched.config import LINK_BYTES_PER_S, SchedulerConfig
 from meshwit.peer.sched.ledger import GivenBatch, Holder
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import RateModel
 
 _PREFETCH: Final = 200
+_PREFETCH_ROUND_TRIPS: Final = 20
 _SMALL_MESH_SLOTS: Final = 16
 _SUM_S: Final = 0.01
 _PASS_S_PER_SLOT: Final = 5e-5
@@ -38,6 +39,7 @@ class Forecast:
         self.holders: list[Holder] = []
         self.slots = 0
         self.speed = 0.0
+        self._item_work = pending.work / pending.count if pending.count else 1.0
         self._summed_at = float("-inf")
         self._end = (float("-inf"), 0.0)
 
@@ -60,8 +62,21 @@ class Forecast:
             self.speed = sum(each.slots / self.pace_s(each) for each in working)
 
     def pace_s(self, holder: Holder) -> float:
-        """Seconds per unit of work on one slot."""
-        return holder.rate.median_s * self.rates.mean_factor
+        """Seconds per unit of work on one slot. At another site, the link may supply the slots more slowly."""
+        pace_s = holder.rate.median_s * self.rates.mean_factor
+        if holder.path is None or not self.rates.measured:
+            return pace_s
+        if self.pending.count and self.pending.work > 0:
+            self._item_work = self.pending.work / self.pending.count
+        return max(pace_s, holder.slots * self.config.send_s * self.slowdown(holder) / self._item_work)
+
+    def slowdown(self, holder: Holder) -> float:
+        """How many times longer data takes to reach a peer than on a local link."""
+        return 1.0 if holder.path is None else max(1.0, LINK_BYTES_PER_S / holder.path.bytes_per_s)
+
+    def round_trip_s(self, holder: Holder) -> float:
+        """The round trip that a peer at another site adds to `delay_s`."""
+        return holder.path.round_trip_s if holder.path is not None and self.rates.measured else 0.0
 
     def moving_s(self, holder: Holder, items: Iterable[int]) -> float:
         """Seconds to move the missing data of these items to a peer; 0 if nothing is known about data."""
@@ -72,7 +87,7 @@ class Forecast:
         if not self.rates.measured or not self.pending.count:
             return True
         task_s = self.pace_s(holder) * self.pending.work / self.pending.count
-        return task_s < _PREFETCH * self.config.delay_s
+        return task_s < _PREFETCH * self.config.delay_s + _PREFETCH_ROUND_TRIPS * self.round_trip_s(holder)
 
     def working(self) -> Iterable[Holder]:
         """Peers that are not frozen and have slots."""
@@ -101,7 +116,7 @@ class Forecast:
         running = [now + self.remaining_s(batch, now) for batch in holder.running.values()]
         idle = holder.slots - len(running)
         if idle > 0:
-            running += [now + self.delay_s] * idle
+            running += [now + self.delay_s + self.round_trip_s(holder)] * idle
             heapq.heapify(running)
         else:
             running = sorted(running)[-holder.slots :] if holder.slots else []
@@ -116,7 +131,7 @@ class Forecast:
     def queued_ends(self, holder: Holder, now: float) -> list[tuple[float, GivenBatch]]:
         """Expected end of each waiting batch, in order."""
         times = [now + self.remaining_s(batch, now) for batch in holder.running.values()]
-        times += [now + self.delay_s] * max(0, holder.slots - len(times))
+        times += [now + self.delay_s + self.round_trip_s(holder)] * max(0, holder.slots - len(times))
         if not times:
             return [(float("inf"), batch) for batch in holder.queue.values()]
         heapq.heapify(times)

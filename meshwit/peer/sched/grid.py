@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.sched.batch_assignment import BatchAssignment
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.config import SchedulerConfig
@@ -192,13 +193,21 @@ class GridScheduler:
         self._forecast.update_totals(now, force=True)
         return batch.number
 
-    def peer_joined(self, peer: PeerId, slots: int, prior: RatePrior, now: float) -> list[Effect]:
+    def peer_joined(
+        self, peer: PeerId, slots: int, prior: RatePrior, now: float, path: NetworkPath | None = None
+    ) -> list[Effect]:
         """A peer offers slots for this step."""
         effects = self.peer_left(peer, now) if peer in self._holders else []
         holder = self.ledger.join(peer, slots, self._rates.add(prior), now)
+        holder.path = path
         self._holders[peer] = holder
         self._forecast.holders.append(holder)
         return effects + self._everyone(now)
+
+    def path_changed(self, peer: PeerId, path: NetworkPath | None) -> None:
+        """Use a new measurement of the link to a peer from now on."""
+        if (holder := self._holders.get(peer)) is not None and holder.path != path:
+            holder.path, holder.free_at = path, None
 
     def slots_changed(self, peer: PeerId, slots: int, now: float) -> list[Effect]:
         """A peer offers another number of slots; running tasks continue."""

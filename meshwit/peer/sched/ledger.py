@@ -14,6 +14,7 @@ from enum import IntEnum
 from typing import Final
 
 from meshwit.model.ids import PeerId
+from meshwit.model.network_path import NetworkPath
 from meshwit.peer.sched.rate_model import PeerRate
 
 _EVER: Final = float("-inf")
@@ -85,9 +86,22 @@ class Holder:
         running: started batches by number; at most as many as slots.
         queue: waiting batches by number, in order.
         frozen: it has been silent too long, and gets nothing.
+        path: the link to it; None at the leader's site.
     """
 
-    __slots__ = ("free_at", "frozen", "heard_at", "index", "peer", "queue", "rate", "reported", "running", "slots")
+    __slots__ = (
+        "free_at",
+        "frozen",
+        "heard_at",
+        "index",
+        "path",
+        "peer",
+        "queue",
+        "rate",
+        "reported",
+        "running",
+        "slots",
+    )
 
     def __init__(self, peer: PeerId, index: int, slots: int, rate: PeerRate, now: float) -> None:
         self.peer = peer
@@ -97,6 +111,7 @@ class Holder:
         self.running: dict[int, GivenBatch] = {}
         self.queue: dict[int, GivenBatch] = {}
         self.frozen = False
+        self.path: NetworkPath | None = None
         self.reported = False
         self.heard_at = now
         self.free_at: list[float] | None = None

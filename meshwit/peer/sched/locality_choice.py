@@ -121,7 +121,7 @@ class LocalityChoice(BatchChoice):
 
     def ready_at(self, holder: Holder, items: Sequence[int], now: float) -> float:
         """Time at which the data of the items would be there, after data that is already on its way."""
-        moving = self._groups.moving_s(holder.peer, items)
+        moving = self._forecast.moving_s(holder, items)
         if not moving:
             return now
         return max(now, *(batch.ready_at for batch in holder.queue.values()), now) + moving
@@ -174,7 +174,7 @@ class LocalityChoice(BatchChoice):
 
     def _unmeasured(self, group: DataGroup, holder: Holder, now: float) -> tuple[Sequence[int], float] | None:
         position = group.positions[-1]
-        moving = self._groups.moving_s(holder.peer, [self._groups.item_at(position)])
+        moving = self._forecast.moving_s(holder, [self._groups.item_at(position)])
         assert self._waiting_since is not None
         if holder.queue or holder.running or now - self._waiting_since < moving:
             return None

@@ -250,7 +250,8 @@ class Stragglers:
         if holder.frozen or not (holder.running or holder.queue):
             return float("inf")
         if config.beats:
-            return holder.heard_at + max(config.silence_min_s, LOST_S * self.has_side_effects)
+            delay_s = holder.path.delay_s if holder.path else 0.0
+            return holder.heard_at + delay_s + max(config.silence_min_s, LOST_S * self.has_side_effects)
         if not rates.measured:
             return float("inf")
         longest = 0.0

@@ -69,6 +69,7 @@ from meshwit.peer.trust.keys import Entropy, verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.role_table import expiry_for, role_in
 
+UNNAMED: Final = "unnamed"
 STEP_S: Final = 15.0
 """Timeout for each automatic message from the joiner."""
 APPROVAL_S: Final = 600.0
@@ -112,6 +113,7 @@ class Admitter:
         codes: the codes that this member shows.
         entropy: returns random bytes.
         now: the time at which the connection was made.
+        nearby: the joiner is on the local network. Otherwise it learns not even the mesh name before admission.
 
     Attributes:
         name: of the joiner, by its own account.
@@ -126,7 +128,10 @@ class Admitter:
         codes: CodeBook,
         entropy: Entropy,
         now: float,
+        *,
+        nearby: bool = True,
     ) -> None:
+        self._nearby = nearby
         self.joiner_key = joiner_key
         self.admitter_key = signer.public_key
         self.state = AdmitterState.FRESH
@@ -229,7 +234,7 @@ class Admitter:
             return self._refuse(RefusalKind.DENIED, "only an admin's device can approve: looking for one")
         self._other, self._nonce = message.commitment, self._entropy(NONCE_BYTES)
         self._enter(AdmitterState.NONCE_SENT, now + STEP_S)
-        return [SendMessage(encode(Nonce(self._nonce, membership.mesh_name)))]
+        return [SendMessage(encode(Nonce(self._nonce, membership.mesh_name if self._nearby else UNNAMED)))]
 
     def _revealed(self, message: Reveal, now: float) -> list[Effect]:
         if len(message.nonce) != NONCE_BYTES or not constant_time_equal(commitment(message.nonce, self), self._other):

@@ -53,12 +53,14 @@ class Token(msgspec.Struct, frozen=True):
         addresses: of members at that time.
         seed: the secret of the token's key, 32 bytes.
         chain: certificates of that key, the root first; the first issuer is the mesh.
+        outside: the issuer's hosts as other networks see them, for an exchange of codes.
     """
 
     mesh_name: str
     addresses: tuple[Address, ...]
     seed: bytes
     chain: Chain
+    outside: tuple[str, ...] = ()
 
     @property
     def mesh(self) -> MeshId:
@@ -81,6 +83,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     addresses: tuple[Address, ...]
     seed: bytes
     chain: bytes
+    outside: tuple[str, ...] = ()
 
 
 _decoder: Final = msgspec.msgpack.Decoder(_Content)
@@ -96,6 +99,7 @@ def make_token(
     *,
     own: bool = False,
     role: MeshRole | None = None,
+    outside: tuple[str, ...] = (),
 ) -> str:
     """Issue a token; `own` marks it for devices with the same owner.
 
@@ -111,7 +115,7 @@ def make_token(
         CertificateKind.INVITE,
     )  # fmt: skip
     chain = encode_chain((*membership.chain, certificate))
-    return _text(_Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain))
+    return _text(_Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain, outside))
 
 
 def same_owner_issuer(chain: Chain) -> PeerId | None:
@@ -141,7 +145,9 @@ def read_token(text: str, now: float) -> Token:
         raise ValueError("the invite is damaged: ask for another one") from None
     if not chain or name_error(content.mesh_name) or len(content.addresses) > ADDRESSES_MAX:
         raise ValueError("the invite is damaged: ask for another one")
-    token = Token(content.mesh_name, content.addresses, content.seed, chain)
+    addresses = tuple((host, port) for host, port in content.addresses if host.isprintable() and 0 <= port < 65_536)
+    outside = tuple(host for host in content.outside[:ADDRESSES_MAX] if host and host.isprintable())
+    token = Token(content.mesh_name, addresses, content.seed, chain, outside)
     expires = token.expires_at
     if expires and now > expires + CLOCK_TOLERANCE_S:
         raise ValueError(f"the invite to {token.mesh_name} expired {_ago(now - expires)} ago: ask for another one")

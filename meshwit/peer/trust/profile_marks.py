@@ -1,4 +1,4 @@
-"""Empty marker files for a profile whose key was refused or copied. Commands check them without importing
+"""Empty marker files for a profile with a problem that jobs report. Commands check them without importing
 cryptography."""
 
 from __future__ import annotations
@@ -8,8 +8,9 @@ from typing import Final
 
 REFUSED_FILE: Final = "refused"
 COPIED_FILE: Final = "copied"
+UNREACHABLE_FILE: Final = "unreachable"
 
 
 def is_marked(folder: Path) -> bool:
-    """True if a member has refused the key of a profile, or another device was seen with it."""
-    return any((folder / name).exists() for name in (REFUSED_FILE, COPIED_FILE))
+    """True if a profile's key was refused or copied, or its peer cannot reach a live member."""
+    return any((folder / name).exists() for name in (REFUSED_FILE, COPIED_FILE, UNREACHABLE_FILE))

@@ -7,6 +7,7 @@ cannot be reached without. Names are not resolved here.
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
 from typing import Any, Final, TypeAlias
 
 Address: TypeAlias = tuple[str, int]
@@ -14,6 +15,9 @@ Address: TypeAlias = tuple[str, int]
 
 PORT_MAX: Final = 65535
 HOST_LENGTH_MAX: Final = 255
+_PRIVATE: Final = tuple(
+    map(ipaddress.ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"))
+)
 
 
 def normalised(host: str, port: int) -> Address:
@@ -51,6 +55,34 @@ def address_text(address: Address) -> str:
     """The address as text: `10.0.0.7:7000`, `[fe80::1%2]:7000`."""
     host, port = address
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def is_private(host: str) -> bool:
+    """True for an address that the internet does not route. Other addresses may still be unreachable."""
+    return is_unrouted(host) or is_inside(host, _PRIVATE)
+
+
+def is_unrouted(host: str) -> bool:
+    """True for loopback and link-local addresses, which never cross a router."""
+    try:
+        ip = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return False
+    return ip.is_loopback or ip.is_link_local
+
+
+def is_inside(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> bool:
+    """True for a numeric address in one of these networks."""
+    try:
+        ip = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return False
+    return any(ip in network for network in networks)
+
+
+def is_neighbour(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> bool:
+    """True if a stranger is on the local network. A public IPv4 subnet is not: other customers share it."""
+    return is_unrouted(host) or (is_inside(host, networks) and (":" in host or is_private(host)))
 
 
 def _host(text: str) -> str:

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.addresses import Address, from_socket
 from meshwit.peer.wire.frames import (
     HEADER_BYTES,
@@ -25,6 +26,7 @@ from meshwit.peer.wire.frames import (
 )
 from meshwit.peer.wire.link_errors import LinkEnd
 from meshwit.peer.wire.settings import LinkSettings
+from meshwit.peer.wire.sockets import DELAYED_S, tolerate_delays
 from meshwit.peer.wire.traffic import Traffic
 
 WRITE_BYTES: Final = 2 * 1024 * 1024
@@ -77,6 +79,9 @@ class Connection(asyncio.BufferedProtocol):
         id: identifies it among the connections of the same two peers; 8 bytes of the client's nonce.
         remote: address of the other end.
         local: host of this end; empty if it is unknown.
+        relay: the member that relays it, if any; `remote` is then the relay's address.
+        is_arranged: it was relayed or punched, so neither side reached the other's listening port.
+        is_local: both ends are on one local network.
         end: the reason why no more frames come; None while they may.
     """
 
@@ -94,6 +99,10 @@ class Connection(asyncio.BufferedProtocol):
         self.outgoing = outgoing
         self.remote: Address = ("", 0)
         self.local = ""
+        self.relay: PeerId | None = None
+        self.is_arranged = False
+        self.is_local = True
+        self._stalled_s = settings.stalled_s
         self.traffic = Traffic()
         self.end: LinkEnd | None = None
         self._settings = settings
@@ -136,6 +145,12 @@ class Connection(asyncio.BufferedProtocol):
     def tls(self) -> Any:
         """The SSL object of the transport; None without TLS."""
         return self._transport.get_extra_info("ssl_object") if self._transport is not None else None
+
+    def tolerate_delays(self) -> None:
+        """Allow output to wait for `DELAYED_S`."""
+        self._stalled_s = DELAYED_S
+        if self._transport is not None and (sock := self._transport.get_extra_info("socket")) is not None:
+            tolerate_delays(sock)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self.parser.next_room()
@@ -204,14 +219,14 @@ class Connection(asyncio.BufferedProtocol):
             self._waiters.append(waiter)
             await waiter
 
-    def finish(self) -> None:
-        """Closes after all queued frames are sent, at the latest after `close_s`. No frame is accepted or queued from
-        now on."""
+    def finish(self, within_s: float = 0.0) -> None:
+        """Close after all queued frames are sent, at the latest after `within_s` or by default `close_s`. No frame is
+        accepted or queued from now on."""
         if self._transport is None:
             self.abort()
-        elif not self._finishing and not self._gone.done():
+        elif not self._gone.done():
             self._finishing = True
-            self._timer("close", self._settings.close_s, self.abort)
+            self._timer("close", within_s or self._settings.close_s, self.abort)
             self._flush()
 
     def abort(self) -> None:
@@ -275,7 +290,7 @@ class Connection(asyncio.BufferedProtocol):
     def _watch_output(self, sent_before: int = -1) -> None:
         """Close the connection if the transport has pending output and has sent nothing since the last check."""
         assert self._transport is not None
-        unsent, stalled_s = self._transport.get_write_buffer_size(), self._settings.stalled_s
+        unsent, stalled_s = self._transport.get_write_buffer_size(), self._stalled_s
         if not unsent:
             self._cancel("stalled")
         elif (sent := max(0, self._written - unsent)) > sent_before:

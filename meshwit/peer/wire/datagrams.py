@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import socket
 import time
 from collections import Counter
@@ -97,6 +98,7 @@ class Datagrams:
             return False
         sealed = self._sealer.seal(kind, payload)
         try:
+            ipaddress.ip_address(address[0])  # the socket would resolve a name, and block the loop
             transport.sendto(sealed, socket_address(address)[1])
         except (OSError, ValueError, TypeError):
             self.rejected["unsendable"] += 1

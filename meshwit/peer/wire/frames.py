@@ -30,6 +30,7 @@ class Channel(IntEnum):
     JOIN = 7
     DEVICE = 8
     BULLETIN = 12
+    NETWORK = 20
 
 
 HEADER_BYTES: Final = 5
@@ -41,6 +42,7 @@ LIMITS: Final[Mapping[int, int]] = {
     Channel.GOSSIP: 256 * 1024,
     Channel.JOIN: 16 * 1024,
     Channel.DEVICE: 512 * 1024,
+    Channel.NETWORK: 4 * 1024,
 }
 """Payload bytes by channel, for channels with a lower limit."""
 BEGUN_BYTES: Final = 64

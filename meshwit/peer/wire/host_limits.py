@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
-from collections import OrderedDict
+from collections import Counter, OrderedDict
+from collections.abc import Sequence
 from typing import Final
 
 HOSTS_MAX: Final = 1024
@@ -88,3 +89,17 @@ def host_group(host: str) -> str:
     except ValueError:
         return host
     return host if ip.is_link_local else str(ipaddress.IPv6Address(int(ip) >> 64 << 64))
+
+
+def choose_eviction(hosts: Sequence[str], newcomer: str) -> int | None:
+    """The position to free in a full list, which is oldest first; None if the newcomer must wait.
+
+    The host with the most places loses its oldest, so a few hosts cannot lock everyone else out.
+    """
+    groups = [host_group(host) for host in hosts]
+    counts = Counter(groups)
+    most = max(counts.values(), default=0)
+    own = counts[host_group(newcomer)]
+    if own and own + 1 >= most:
+        return None
+    return next((index for index, group in enumerate(groups) if counts[group] == most), None)

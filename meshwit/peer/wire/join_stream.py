@@ -60,6 +60,11 @@ class JoinStream:
         return self._connection.remote[0]
 
     @property
+    def is_nearby(self) -> bool:
+        """For the admitter: True if the joiner is on the local network."""
+        return self._connection.is_local
+
+    @property
     def ended(self) -> bool:
         """True if either side has closed the stream."""
         return self._end is not None

@@ -7,6 +7,8 @@ connection, and `Switched` first on the one that stays if it had sent before; it
 the order holds. If the replaced connection breaks before its `Over` has arrived, messages may be lost: the link then
 ends as `closed`.
 
+A direct connection replaces a relayed one in the same way, whoever dialled it.
+
 Both sides reach the same result, since the server of a connection counts it as proved before the client does. The side
 that sends `Over` has both connections. The other side already has the one that stays, or is its client and waits for
 the last message of its handshake.
@@ -17,11 +19,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import time
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, Protocol, TypeAlias, assert_never
+from typing import Final, Literal, Protocol, TypeAlias, assert_never
 
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.frames import Channel, FrameTarget, Payload
@@ -37,8 +39,10 @@ from meshwit.peer.wire.session_messages import (
     decode_session,
     encode_session,
 )
+from meshwit.peer.wire.sockets import DELAYED_S
 from meshwit.peer.wire.traffic import Traffic
 
+LinkRoute: TypeAlias = Literal["local", "direct", "relayed"]
 Handler: TypeAlias = Callable[["Link", bytes], None]
 FrameHandler: TypeAlias = Callable[["Link", memoryview], None]
 TargetFinder: TypeAlias = Callable[["Link", memoryview, int], FrameTarget | None]
@@ -46,6 +50,8 @@ _LOG: Final = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 """Response timeout for a running peer. Lower: a busy link looks like a restart. Higher: a device reconnects more
 slowly after a power cut."""
+_PINGS_MAX: Final = 512
+"""Unanswered pings that are remembered."""
 _SMOOTHING: Final = 0.25
 """Weight of a new round trip in the average."""
 
@@ -66,8 +72,8 @@ class Link:
     Attributes:
         peer: id of the peer.
         info: description of the peer from the handshake.
-        address: where the peer can be dialled; if the peer dialled, its host with the port on which it says it listens.
         round_trip_s: smoothed over the pings of `ping`; 0 until the first answer.
+        on_pong: called with each round trip, and the bytes known to have crossed the link by then.
         ended: how the link ended; None while it lasts.
     """
 
@@ -76,14 +82,14 @@ class Link:
         connection: Connection,
         info: PeerInfo,
         outgoing_stays: bool,
-        address: Address,
         handlers: Mapping[int, FrameHandler],
         finders: Mapping[int, TargetFinder],
         owner: LinkOwner,
     ) -> None:
         self.peer = info.id
         self.info = info
-        self.address = address
+        self.on_pong: Callable[[float, int], None] = lambda _seconds, _delivered: None
+        self._clock = asyncio.get_running_loop().time
         self.round_trip_s = 0.0
         self.ended: LinkEnd | None = None
         self._current = connection
@@ -97,7 +103,7 @@ class Link:
         self._over_received: set[Connection] = set()
         self._retired_count = 0
         self._holds = 0
-        self._pings: dict[int, float] = {}
+        self._pings: dict[int, tuple[float, int]] = {}
         self._ping = 0
         self._question = 0
         self._asked_at = -math.inf
@@ -105,7 +111,48 @@ class Link:
 
     def _own(self, connection: Connection) -> None:
         connection.owner = self
+        if not connection.is_local or self.relay is not None:
+            connection.tolerate_delays()
         connection.find_target = partial(self._find_target, connection)
+
+    @property
+    def route(self) -> LinkRoute:
+        """How the peer is reached."""
+        return "relayed" if self.relay is not None else "local" if self._current.is_local else "direct"
+
+    @property
+    def relay(self) -> PeerId | None:
+        """The member that relays this link, if any."""
+        return self._current.relay
+
+    @property
+    def remote_host(self) -> str:
+        """The host at the other end of the connection, which may be a router or a relay."""
+        return self._current.remote[0]
+
+    @property
+    def address(self) -> Address:
+        """Where the peer was dialled, or else the best guess from what it announces."""
+        connection, announced = self._current, self.info.addresses
+        if not announced or (connection.outgoing and not connection.is_arranged):
+            return connection.remote
+        return announced[0] if self.relay is not None else (self.remote_host, announced[0][1])
+
+    @property
+    def can_redial(self) -> bool:
+        """True if this side can expect to reach the peer at `address`."""
+        return self._current.is_local or (self.outgoing and not self._current.is_arranged)
+
+    @property
+    def is_redialable(self) -> bool:
+        """True if the peer can expect to reach this side's listening port."""
+        return self._current.is_local or not (self.outgoing or self._current.is_arranged)
+
+    @property
+    def backlog_s(self) -> float:
+        """The current round trip with queues: at least the age of the oldest unanswered ping."""
+        oldest = next(iter(self._pings.values()), None)
+        return max(self.round_trip_s, self._clock() - oldest[0] if oldest else 0.0)
 
     # --- output ------------------------------------------------------------------------------------------------
 
@@ -128,19 +175,18 @@ class Link:
 
     def ping(self) -> None:
         """Starts a measurement that updates `round_trip_s` when the answer arrives."""
-        if len(self._pings) < 8:
-            self._ping += 1
-            self._pings[self._ping] = time.monotonic()
-            self._say(LinkPing(self._ping))
+        self._ping += 1
+        if len(self._pings) >= _PINGS_MAX:
+            self._pings.popitem()
+        self._pings[self._ping] = self._clock(), self.stats.bytes_out
+        self._say(LinkPing(self._ping))
 
     def answers(self) -> bool | None:
         """True if the peer just responded, False if it did not; None while waiting."""
         now = asyncio.get_running_loop().time()
         if now - self._asked_at > 2 * ANSWER_S:
-            self._ping += 1
+            self.ping()
             self._question, self._asked_at = self._ping, now
-            self._pings[self._question] = time.monotonic()
-            self._say(LinkPing(self._question))
         if self._question not in self._pings:
             return True
         return None if now - self._asked_at < ANSWER_S else False
@@ -236,7 +282,9 @@ class Link:
     def _ponged(self, number: int) -> None:
         sent = self._pings.pop(number, None)
         if sent is not None:
-            taken_s = time.monotonic() - sent
+            self._pings = {later: each for later, each in self._pings.items() if later > number}
+            taken_s = self._clock() - sent[0]
+            self.on_pong(taken_s, sent[1] + self.stats.bytes_in)
             known_s = self.round_trip_s
             self.round_trip_s = known_s + _SMOOTHING * (taken_s - known_s) if known_s else taken_s
 
@@ -258,15 +306,22 @@ class Link:
         return self._current.id
 
     def can_add(self, connection: Connection) -> bool:
-        """True if another connection can become the second one of this link: the other side must have dialled it."""
-        return self._retiring is None and connection.outgoing != self._current.outgoing
+        """True if a connection can become this link's second: it is an upgrade, or goes in the other direction."""
+        return self.can_upgrade(connection) or (self._retiring is None and connection.outgoing != self.outgoing)
+
+    def can_upgrade(self, connection: Connection) -> bool:
+        """True if a direct connection can now replace a relayed one."""
+        return self._retiring is None and self.relay is not None and connection.relay is None
+
+    def _rank(self, connection: Connection) -> tuple[bool, bool]:
+        return connection.relay is None, connection.outgoing == self._outgoing_stays
 
     def add(self, connection: Connection) -> None:
         """Adds a second connection; one of the two is closed once it is read to its end."""
         self._own(connection)
         for _ in range(self._holds):
             connection.hold()
-        if connection.outgoing == self._outgoing_stays:
+        if self._rank(connection) > self._rank(self._current):
             self._retiring, self._current = self._current, connection
             self._say(Over(), self._retiring)
             self._say(Switched())
@@ -298,9 +353,9 @@ class Link:
             self.no_second_comes()
 
     def _switched(self, connection: Connection) -> None:
-        if connection is not self._current or self._waiting or self._retired_count:
+        if connection is not self._current or self._waiting:
             return
-        if self._retiring is not None or self._owner.expects_second_connection(self):
+        if self._retiring is not None or (not self._retired_count and self._owner.expects_second_connection(self)):
             self._waiting = True
             connection.hold()
 
@@ -310,7 +365,7 @@ class Link:
         self._over_received.discard(connection)
         self._retired_count += 1
         self._past.add(connection.traffic)
-        connection.finish()
+        connection.finish(0.0 if connection.is_local else DELAYED_S)  # its queue may take long to send
         self._read_on()
 
     def _read_on(self) -> None:

@@ -2,20 +2,20 @@
 
 At most one outgoing handshake with a peer runs at a time. As soon as TLS has identified the peer, a second attempt
 gives way to the first, and both give way to an existing link. So two connections to one peer exist only if each side
-dialled one.
+dialled one, or if an upgrade replaces a relayed connection.
 """
 
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
-from meshwit.model.ids import PeerId, peer_id
-from meshwit.peer.wire.addresses import Address, address_text
+from meshwit.model.ids import PeerId, peer_id, short
+from meshwit.peer.wire.addresses import Address, address_text, is_private
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.handshake.factory import HandshakeFactory
 from meshwit.peer.wire.handshake.runner import HandshakeRunner
@@ -66,6 +66,7 @@ class LinkDialer:
         self._established = established
         self._transport = transport
         self._rng = rng
+        self._answered: list[PeerId | None] = []
         self._pending: dict[PeerId, tuple[HandshakeRunner, asyncio.Future[Link]]] = {}
 
     def proof_sent(self, peer: PeerId) -> bool:
@@ -73,30 +74,71 @@ class LinkDialer:
         pending = self._pending.get(peer)
         return pending is not None and pending[0].proof_sent
 
-    async def link(self, peer: PeerId | None, addresses: Sequence[Address], likely: Address | None) -> Link:
-        """The link to a peer; with None, to any member at these addresses. Raises LinkError."""
+    def is_answered(self, peer: PeerId) -> bool:
+        """True if TCP has connected at an address of that peer, and TLS or the handshake is in progress."""
+        return peer in self._answered
+
+    async def link(
+        self, peer: PeerId | None, addresses: Sequence[Address], likely: Address | None, upgrade_s: float | None = None
+    ) -> Link:
+        """The link to a peer; with None, to any member at these addresses. Raises LinkError.
+
+        Args:
+            upgrade_s: if set, replace a relayed link, and give TCP this long to connect.
+        """
 
         async def attempt(dialled: Any, address: Address) -> Link:
             result: asyncio.Future[Link] = asyncio.get_running_loop().create_future()
-            return await self._open(dialled, address, result, lambda found: self._to_link(found, peer, result))
+            begin = partial(self._to_link, peer=peer, result=result, upgrades=upgrade_s is not None)
+            self._answered.append(peer)
+            try:
+                return await self._open(dialled, address, result, begin)
+            finally:
+                self._answered.remove(peer)
 
-        return await self._attempts(addresses, likely, attempt)
+        return await self._attempts(addresses, likely, attempt, upgrade_s)
+
+    async def link_over(self, stream: Any, peer: PeerId, relay: PeerId | None) -> Link:
+        """The link to a peer over a relayed or punched stream. Raises LinkError."""
+        result: asyncio.Future[Link] = asyncio.get_running_loop().create_future()
+
+        def begin(connection: Connection) -> None:
+            connection.relay, connection.is_arranged = relay, True
+            self._to_link(connection, peer, result, upgrades=True)
+
+        return await self._open(stream, (short(peer), 0), result, begin)
+
+    async def identify(self, address: Address, within_s: float) -> PeerId:
+        """The peer whose key TLS proves at an address. Raises LinkError."""
+
+        async def attempt(dialled: Any, address: Address) -> PeerId:
+            result: asyncio.Future[PeerId] = asyncio.get_running_loop().create_future()
+
+            def begin(connection: Connection) -> None:
+                _resolve(result, peer_id(self._transport.server(connection)[1]))
+                connection.abort()
+
+            return await self._open(dialled, address, result, begin)
+
+        return await self._attempts([address], None, attempt, within_s)
 
     async def join(self, address: Address) -> JoinStream:
         """A stream to a member, to ask it for admission. Raises LinkError."""
+        return await self._attempts([address], None, self.join_over)
 
-        async def attempt(dialled: Any, address: Address) -> JoinStream:
-            result: asyncio.Future[JoinStream] = asyncio.get_running_loop().create_future()
-            try:
-                return await self._open(dialled, address, result, lambda found: self._to_stream(found, result))
-            except asyncio.CancelledError:  # cancelled just as the stream was ready: nobody else would close it
-                if result.done() and not result.cancelled() and result.exception() is None:
-                    result.result().close()
-                raise
+    async def join_over(self, stream: Any, address: Address) -> JoinStream:
+        """The same over a stream that is already connected."""
+        result: asyncio.Future[JoinStream] = asyncio.get_running_loop().create_future()
+        try:
+            return await self._open(stream, address, result, lambda found: self._to_stream(found, result))
+        except asyncio.CancelledError:  # cancelled just as the stream was ready: nobody else would close it
+            if result.done() and not result.cancelled() and result.exception() is None:
+                result.result().close()
+            raise
 
-        return await self._attempts([address], None, attempt)
-
-    def _to_link(self, connection: Connection, peer: PeerId | None, result: asyncio.Future[Link]) -> None:
+    def _to_link(
+        self, connection: Connection, peer: PeerId | None, result: asyncio.Future[Link], *, upgrades: bool
+    ) -> None:
         certificate, key = self._transport.server(connection)
         who = peer_id(key)
         if who == self._handshakes.me:
@@ -106,7 +148,7 @@ class LinkDialer:
         if peer is not None and who != peer:
             raise LinkError("identity", f"another peer answers at {address_text(connection.remote)}")
         link, pending = self._links.get(who), self._pending.get(who)
-        if link is not None:
+        if link is not None and not (upgrades and link.can_upgrade(connection)):
             _resolve(result, link)
             connection.abort()
             return
@@ -131,6 +173,8 @@ class LinkDialer:
             link = self._links.get(who)
             if link is None or link.info.instance != runner.handshake.server_instance:
                 return True
+            if upgrades and link.can_upgrade(connection):
+                return True
             _resolve(result, link)
             runner.give_up(LinkError("unreachable", "there is already a link"))
             return False
@@ -151,6 +195,7 @@ class LinkDialer:
         addresses: Sequence[Address],
         likely: Address | None,
         attempt: Callable[[Any, Address], Awaitable[T]],
+        dial_s: float | None = None,
     ) -> T:
         settings = self._settings
         left = list(dict.fromkeys(addresses))
@@ -160,7 +205,8 @@ class LinkDialer:
             async with asyncio.timeout(settings.connect_s):
                 while left:
                     try:
-                        dialled, address = await self._transport.dial(left, settings, likely)
+                        async with asyncio.timeout(dial_s):
+                            dialled, address = await self._transport.dial(left, settings, likely)
                     except LinkError as error:
                         failures.append(error)
                         break
@@ -205,8 +251,8 @@ def _is_other_host(connection: Connection) -> bool:
 
     Public addresses are inconclusive: a router may loop them back to this device.
     """
-    host = ipaddress.ip_address(connection.remote[0].split("%")[0])
-    return bool(connection.local) and connection.remote[0] != connection.local and host.is_private
+    host = connection.remote[0]
+    return bool(connection.local) and host != connection.local and is_private(host) and not connection.is_arranged
 
 
 def _resolve(future: asyncio.Future[T], result: T) -> None:

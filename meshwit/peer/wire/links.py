@@ -12,19 +12,21 @@ import logging
 import os
 import random
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
+from ipaddress import IPv4Network, IPv6Network
 from types import MappingProxyType
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from meshwit.model.ids import PeerId
 from meshwit.model.records import Signer, Verifier
 from meshwit.peer.trust.keys import verify as verify_signature
-from meshwit.peer.wire.addresses import Address
+from meshwit.peer.wire.addresses import Address, is_inside, is_neighbour, is_unrouted
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.handshake.factory import HandshakeFactory
 from meshwit.peer.wire.handshake.runner import HandshakeRunner
 from meshwit.peer.wire.handshake.states import Authority, Proved
+from meshwit.peer.wire.host_limits import choose_eviction
 from meshwit.peer.wire.identity_guard import IdentityGuard
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link import FrameHandler, Handler, Link, TargetFinder
@@ -49,6 +51,8 @@ __all__ = [
     "PeerInfo",
     "Traffic",
 ]
+
+T = TypeVar("T")
 
 _LOG: Final = logging.getLogger(__name__)
 _GONE_MAX: Final = 4096
@@ -84,6 +88,10 @@ class Links:
     Attributes:
         on_double: called with a peer that runs on two devices at once, by a copied key; it may be this peer.
         on_join: serves a device that wants to join; the stream is closed when it returns. With None nobody can join.
+        on_ticket: is offered each stream that presents a relay ticket.
+        on_unanswered: tries other ways to a peer whose addresses do not answer.
+        on_rerouted: called with a link whose route has changed.
+        networks: returns the local networks of this device.
         links: the links that are up.
         duplicates: how often both sides had dialled.
     """
@@ -103,7 +111,17 @@ class Links:
         self._observer: LinkObserver | None = None
         self.on_double: Callable[[PeerId], None] = lambda _peer: None
         self.on_join: Callable[[JoinStream], Awaitable[None]] | None = None
+        self.on_ticket: Callable[[bytes, Any], bool] = lambda _ticket, _stream: False
+        self.on_unanswered: Callable[[PeerId], Coroutine[Any, Any, None]] | None = None
+        self.on_rerouted: Callable[[Link], None] = lambda _link: None
+        self.networks: Callable[[], Sequence[IPv4Network | IPv6Network]] = tuple
+        self.raw = transport.raw
+        self.entropy = entropy
         self.duplicates = 0
+        self._info = info
+        self._could_redial: dict[PeerId, bool] = {}
+        self._awaited: dict[PeerId, asyncio.Future[None]] = {}
+        self._attempts: dict[asyncio.Task[Any], None] = {}
         self._settings = settings
         self._transport = transport
         self._rng = rng or random.Random()
@@ -129,7 +147,7 @@ class Links:
         self._past = Traffic()
         self._dials: dict[PeerId, asyncio.Task[Link]] = {}
         self._redialers: dict[PeerId, Redialer] = {}
-        self._join_streams: set[JoinStream] = set()
+        self._join_streams: list[JoinStream] = []
         self._joins: set[asyncio.Task[None]] = set()
         self._closed = False
 
@@ -159,6 +177,7 @@ class Links:
     async def start(self, hosts: Sequence[str] = ("0.0.0.0", "::"), port: int = 0) -> int:
         """Listens on one port for all hosts; returns it. IPv6 may be missing. Raises OSError if the port is taken."""
         self._listener = self._transport.listener(self._settings, self._incoming)
+        self._listener.on_ticket = lambda ticket, stream: self.on_ticket(ticket, stream)
         return self._listener.start(hosts, port)
 
     async def connect(self, peer: PeerId | None, addresses: Sequence[Address], likely: Address | None = None) -> Link:
@@ -183,10 +202,86 @@ class Links:
             return self._links[peer]
         task = self._dials.get(peer)
         if task is None:
-            task = asyncio.get_running_loop().create_task(self._dialer.link(peer, addresses, likely))
+            task = asyncio.get_running_loop().create_task(self._reach(peer, addresses, likely))
             self._dials[peer] = task
             task.add_done_callback(lambda done: self._dialled(peer, done))
         return await asyncio.shield(task)
+
+    async def _reach(self, peer: PeerId, addresses: Sequence[Address], likely: Address | None) -> Link:
+        """Dial a peer, and try other ways while it does not answer. Returns as soon as any link to it is up.
+
+        Attempts that lose run to their end, because the peer may already have switched to their connection.
+        """
+        if self.on_unanswered is None:
+            return await self._dialer.link(peer, addresses, likely)
+        linked = self._awaited[peer] = asyncio.get_running_loop().create_future()
+        direct = self._attempt(self._dialer.link(peer, addresses, likely))
+        pause_s = self._settings.relay_after_s
+        try:
+            while not (linked.done() or direct.done() or peer in self._links):
+                await asyncio.wait((linked, direct), timeout=pause_s, return_when=asyncio.FIRST_COMPLETED)
+                pause_s = min(2 * pause_s, 4 * self._settings.relay_after_s)
+                has_stopped = direct.done() and _is_refusal(direct.exception()) and self._could_redial.get(peer)
+                if not (linked.done() or has_stopped or self._dialer.is_answered(peer)):
+                    helped = self._attempt(self.on_unanswered(peer))
+                    await asyncio.wait((linked, helped), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self._awaited.pop(peer, None)
+        if peer in self._links:
+            return self._links[peer]
+        if not direct.done():
+            raise LinkError("unreachable", "the connection was lost during setup")
+        if _is_refusal(direct.exception()) and not self._could_redial.get(peer, True):
+            # Its router refused, or a device with the same private address did. The peer may well be running.
+            raise LinkError("unreachable", "it accepts no connections from this network")
+        return direct.result()
+
+    def _attempt(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        def finished(task: asyncio.Task[T]) -> None:
+            del self._attempts[task]
+            if not task.cancelled() and not isinstance(task.exception(), LinkError | None):
+                _LOG.error("a dial failed", exc_info=task.exception())
+
+        task = asyncio.get_running_loop().create_task(work)
+        self._attempts[task] = None
+        task.add_done_callback(finished)
+        return task
+
+    @property
+    def own_addresses(self) -> tuple[Address, ...]:
+        """Where this peer listens on its interfaces."""
+        return self._info().addresses
+
+    async def dial(self, addresses: Sequence[Address]) -> Any:
+        """A raw stream to the first address that answers; the caller limits the time. Raises LinkError."""
+        return (await self._transport.dial(addresses, self._settings, None))[0]
+
+    async def identify(self, address: Address, within_s: float) -> PeerId:
+        """The peer that answers at an address, without linking to it. Raises LinkError."""
+        return await self._dialer.identify(address, within_s)
+
+    async def upgrade(self, peer: PeerId, addresses: Sequence[Address], within_s: float) -> None:
+        """Move a relayed link to a connection to one of these addresses. Raises LinkError."""
+        await self._dialer.link(peer, addresses, None, within_s)
+
+    async def link_over(self, stream: Any, peer: PeerId, relay: PeerId | None = None) -> Link:
+        """Link as the client over a relayed stream, or a punched one, which replaces a relay. Raises LinkError."""
+        return await self._dialer.link_over(stream, peer, relay)
+
+    async def join_over(self, stream: Any, address: Address) -> JoinStream:
+        """Ask for admission over a punched stream. Raises LinkError."""
+        return await self._dialer.join_over(stream, address)
+
+    async def accept_over(self, stream: Any, relay: PeerId | None = None) -> None:
+        """Serve a relayed or punched stream like an incoming connection."""
+        connection = self._incoming(lambda: None)
+        connection.relay, connection.is_arranged = relay, True
+        try:
+            await self._transport.accept(connection, stream, self._settings)
+        except BaseException as error:
+            connection.abort()
+            if not isinstance(error, OSError):
+                raise
 
     async def open_join(self, address: Address) -> JoinStream:
         """A stream to a member, to ask it for admission. Raises LinkError."""
@@ -230,6 +325,10 @@ class Links:
         for link in list(self._links.values()):
             if link.local_host and link.local_host.split("%")[0] not in bare:
                 link.close("this device has another address now", goodbye=False)
+        self.redial_now()
+
+    def redial_now(self) -> None:
+        """Dial all kept peers without a link, skipping their backoff."""
         for redialer in self._redialers.values():
             redialer.reset_backoff()
 
@@ -264,7 +363,7 @@ class Links:
             await self._listener.close()
         for link in list(self._links.values()):
             link.close("this peer is stopping")
-        for task in [*self._dials.values(), *self._joins]:
+        for task in [*self._dials.values(), *self._attempts, *self._joins]:
             task.cancel()
             tasks.append(task)
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -292,9 +391,11 @@ class Links:
         """Makes a connection whose other side has to prove itself."""
 
         def ready(connection: Connection) -> None:
+            host = connection.remote[0]
+            nearby = connection.is_local = not connection.is_arranged and is_neighbour(host, self.networks())
             HandshakeRunner(
                 connection,
-                self._handshakes.server(self._joins_now(), self._guard.refusal_reason),
+                self._handshakes.server(self._joins_now(host), self._guard.refusal_reason, nearby=nearby),
                 self._settings.handshake_s,
                 proved,
                 failed,
@@ -316,22 +417,30 @@ class Links:
         """The link of a proved connection: a new one, or the existing one."""
         info = done.info
         connection.parser.only = None
+        connection.is_local = not connection.is_arranged and self._is_local(connection.remote[0], info)
         link = self._links.get(info.id)
         if link is not None:
             if link.info.instance == info.instance and link.connection_id != done.gone and link.can_add(connection):
                 self.duplicates += 1
+                route = link.route
                 link.add(connection)
+                if link.route != route and link.ended is None:
+                    self.on_rerouted(link)
                 return link
             link.replace()
-        address = connection.remote
-        if not connection.outgoing and info.addresses:
-            address = (address[0], info.addresses[0][1])
-        link = Link(connection, info, self._handshakes.me < info.id, address, self._handlers, self._finders, self)
+        link = Link(connection, info, self._handshakes.me < info.id, self._handlers, self._finders, self)
         self._links[info.id] = link
         if info.id in self._redialers:
-            self._redialers[info.id].link_up(address)
+            self._redialers[info.id].link_up(link.address)
+        if (awaited := self._awaited.pop(info.id, None)) is not None:
+            awaited.set_result(None)
         self._report(lambda observer: observer.link_up(link))
         return link
+
+    def _is_local(self, host: str, info: PeerInfo) -> bool:
+        """True if a member is on one of this device's networks under its own address, not that of a router."""
+        is_own = any(host == each for each, _ in info.addresses)
+        return is_unrouted(host) or (is_own and is_inside(host, self.networks()))
 
     def expects_second_connection(self, link: Link) -> bool:
         """For `Link`: True if a second, outgoing connection may still authenticate."""
@@ -348,9 +457,10 @@ class Links:
                 self.on_double(self._handshakes.me)
         del self._links[peer]
         self._gone[peer] = link.connection_id
+        self._could_redial[peer] = link.can_redial
         self._gone.move_to_end(peer)
         if len(self._gone) > _GONE_MAX:
-            self._gone.popitem(last=False)
+            self._could_redial.pop(self._gone.popitem(last=False)[0], None)
         if peer in self._redialers:
             self._redialers[peer].link_down()
         self._report(lambda observer: observer.link_down(peer, end))
@@ -366,17 +476,27 @@ class Links:
 
     # --- joining -----------------------------------------------------------------------------------------------
 
-    def _joins_now(self) -> bool:
-        return self.on_join is not None and len(self._join_streams) < self._settings.join_streams_max
+    def _joins_now(self, host: str) -> bool:
+        has_room = len(self._join_streams) < self._settings.join_streams_max
+        return self.on_join is not None and (has_room or self._evictable_join(host) is not None)
+
+    def _evictable_join(self, host: str) -> JoinStream | None:
+        """The request from outside the local network that would give way to one from this host."""
+        outside = [each for each in self._join_streams if not each.is_nearby]
+        index = choose_eviction([each.remote for each in outside], host)
+        return None if index is None else outside[index]
 
     def _joining(self, connection: Connection, done: Proved) -> None:
-        if not self._joins_now():
+        host = connection.remote[0]
+        if not self._joins_now(host):
             connection.finish()
             return
+        if len(self._join_streams) >= self._settings.join_streams_max and (evicted := self._evictable_join(host)):
+            evicted.close()
         stream = JoinStream(
-            connection, self._handshakes.key, done.info, "admitter", self._settings.join_s, self._join_streams.discard
+            connection, self._handshakes.key, done.info, "admitter", self._settings.join_s, self._join_streams.remove
         )
-        self._join_streams.add(stream)
+        self._join_streams.append(stream)
         task = asyncio.get_running_loop().create_task(self._serve_join(stream))
         self._joins.add(task)
         task.add_done_callback(self._joins.discard)
@@ -391,3 +511,7 @@ class Links:
             _LOG.exception("a join failed")
         finally:
             stream.close()
+
+
+def _is_refusal(error: BaseException | None) -> bool:
+    return isinstance(error, LinkError) and error.kind == "refused"

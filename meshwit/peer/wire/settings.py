@@ -15,6 +15,8 @@ class LinkSettings(msgspec.Struct, frozen=True):
             silent connections (slow-loris) hold their places longer.
         connect_s: seconds for a whole dial: TCP and handshake, at all addresses.
         attempt_delay_s: seconds without an answer before the next address is tried in parallel.
+        relay_after_s: seconds without an answer before other members are asked to help. Too low: needless relaying;
+            too high: members behind NAT link late.
         refused_grace_s: seconds left for other addresses once the one of the last link refuses.
         unproven_max: incoming unproven connections in total. Too low: peers that connect at the same time must retry;
             too high: a flood costs memory (some 100 KB each).
@@ -34,6 +36,7 @@ class LinkSettings(msgspec.Struct, frozen=True):
     handshake_s: float = 5.0
     connect_s: float = 8.0
     attempt_delay_s: float = 0.1
+    relay_after_s: float = 0.4
     refused_grace_s: float = 0.25
     unproven_max: int = 64
     unproven_per_host_max: int = 8

@@ -18,6 +18,8 @@ PORT_TAKEN: Final = {errno.EADDRINUSE, errno.EACCES}
 UNCONFIRMED_S: Final = 4
 """Seconds that sent data may stay unacknowledged before the connection closes. Lower: brief wireless interference
 drops links; higher: work stalls longer after a device moves."""
+DELAYED_S: Final = 120
+"""Replaces the limits on unacknowledged and unsent data between sites, where pings detect a broken link."""
 IDLE_S: Final = 10
 """Idle seconds before the system sends a keepalive probe."""
 SEGMENT_BYTES: Final = 1200
@@ -105,6 +107,12 @@ def prepare_for_links(sock: socket.socket) -> None:
             _set(sock, socket.IPPROTO_TCP, option, value)
     with contextlib.suppress(OSError):
         SYSTEM.limit_retransmission(sock, UNCONFIRMED_S)
+
+
+def tolerate_delays(sock: socket.socket) -> None:
+    """Keep a connection open behind a full uplink or a rate limit."""
+    with contextlib.suppress(OSError):
+        SYSTEM.limit_retransmission(sock, DELAYED_S)
 
 
 def limit_segments(sock: socket.socket, host: str) -> None:

@@ -30,13 +30,19 @@ _HALF_A_PAGE: Final = 2048
 
 
 async def start_tls(
-    protocol: asyncio.BufferedProtocol, sock: socket.socket, context: ssl.SSLContext, within_s: float
+    protocol: asyncio.BufferedProtocol,
+    sock: socket.socket,
+    context: ssl.SSLContext,
+    within_s: float,
+    received: bytes = b"",
 ) -> None:
     """Connects `protocol` to a socket through TLS, as the side that `context` is made for.
 
+    `received` holds bytes that were already read from the socket.
+
     Raises TimeoutError, ssl.SSLError and other OSErrors; the socket is closed then.
     """
-    layer = TlsLayer(protocol, context, sock)
+    layer = TlsLayer(protocol, context, sock, received)
     await asyncio.get_running_loop().create_connection(lambda: layer, sock=sock)
     try:
         async with asyncio.timeout(within_s):
@@ -66,13 +72,16 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
 
     _plain: asyncio.Transport
 
-    def __init__(self, protocol: asyncio.BufferedProtocol, context: ssl.SSLContext, sock: socket.socket) -> None:
+    def __init__(
+        self, protocol: asyncio.BufferedProtocol, context: ssl.SSLContext, sock: socket.socket, received: bytes = b""
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self.shaken: asyncio.Future[OSError | None] = self._loop.create_future()
         self._protocol = protocol
         self._socket = sock
         self._reads_on = isinstance(self._loop, asyncio.SelectorEventLoop)  # other loops have their own read in flight
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming.write(received)
         self._tls = context.wrap_bio(self._incoming, self._outgoing, context.protocol == ssl.PROTOCOL_TLS_SERVER)
         self._input = _input_buffer(READ_BYTES_MIN)
         self._short_reads = 0

@@ -6,6 +6,7 @@ A connection counts from TCP on, before TLS: one above the limits is closed at o
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 import ssl
 import time
@@ -14,7 +15,8 @@ from typing import Any, Final
 
 from meshwit.peer.wire.addresses import from_socket
 from meshwit.peer.wire.connection import Connection
-from meshwit.peer.wire.host_limits import ConnectionGate
+from meshwit.peer.wire.host_limits import ConnectionGate, choose_eviction
+from meshwit.peer.wire.raw_streams import TICKET_MARK, read_ticket
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.sockets import bound_sockets, prepare_for_links
 from meshwit.peer.wire.tls_layer import start_tls
@@ -53,6 +55,8 @@ class TlsListener:
     ) -> None:
         self.turned_away = 0
         """Connections closed because there were too many."""
+        self.on_ticket: Callable[[bytes, Any], bool] = lambda _ticket, _stream: False
+        self._unproven: dict[socket.socket, str] = {}
         self._context = context
         self._settings = settings
         self._connection = connection
@@ -105,26 +109,50 @@ class TlsListener:
                 await asyncio.sleep(_REST_S)
                 continue
             host = from_socket(name)[0]
+            self._make_room(host)
             if self._gate.enter(host, time.monotonic()):
+                self._unproven[sock] = host
                 prepare_for_links(sock)
-                self._run(self._serve(sock, host))
+                self._run(self._serve(sock))
             else:
                 self.turned_away += 1
                 self._taken.discard(sock)
                 sock.close()
+            await asyncio.sleep(0)  # `sock_accept` does not yield while connections are waiting
 
-    async def _serve(self, sock: socket.socket, host: str) -> None:
-        """Starts TLS; the connection does the rest."""
-        self._taken.discard(sock)  # if this task is cancelled before it runs, `close` closes the socket
-        inside = [host]
+    def _make_room(self, host: str) -> None:
+        if self._gate.total >= self._settings.unproven_max:
+            index = choose_eviction(list(self._unproven.values()), host)
+            if index is not None:
+                evicted = list(self._unproven)[index]
+                self.turned_away += 1
+                self._leave(evicted)
+                with contextlib.suppress(OSError):
+                    evicted.shutdown(socket.SHUT_RDWR)  # its reader then closes it
 
-        def leave() -> None:
-            while inside:
-                self._gate.leave(inside.pop())
+    def _leave(self, sock: socket.socket) -> None:
+        if (host := self._unproven.pop(sock, None)) is not None:
+            self._gate.leave(host)
 
-        connection = self._connection(leave)
+    async def _serve(self, sock: socket.socket) -> None:
+        """Start TLS, or pass a connection with a ticket to the relay."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + self._settings.handshake_s
+        first = ticket = b""
+        with contextlib.suppress(OSError):
+            async with asyncio.timeout_at(deadline):
+                first = await loop.sock_recv(sock, 1)
+                if first == TICKET_MARK:
+                    ticket = await read_ticket(sock)
+        self._taken.discard(sock)  # if this task is cancelled earlier, `close` closes the socket
+        if first in (b"", TICKET_MARK):
+            self._leave(sock)
+            if not self.on_ticket(ticket, sock):
+                sock.close()
+            return
+        connection = self._connection(lambda: self._leave(sock))
         try:
-            await start_tls(connection, sock, self._context, self._settings.handshake_s)
+            await start_tls(connection, sock, self._context, deadline - loop.time(), first)
         except OSError:  # includes TLS errors, resets and timeouts
             connection.abort()
         except BaseException:

@@ -14,6 +14,7 @@ from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.happy_eyeballs import open_tcp
 from meshwit.peer.wire.link_errors import LinkError
+from meshwit.peer.wire.raw_streams import SocketStreams
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.tls import certificate_der, certificate_key, client_context, server_certificate, server_context
 from meshwit.peer.wire.tls_layer import start_tls
@@ -27,6 +28,8 @@ class LinkListener(Protocol):
     """Accepts connections, within limits."""
 
     turned_away: int
+    on_ticket: Callable[[bytes, Any], bool]
+    """Is offered each stream that presents a relay ticket; True if it takes the stream over."""
 
     @property
     def unproven(self) -> int:
@@ -39,6 +42,25 @@ class LinkListener(Protocol):
         """Stops listening, and drops connections that are still being set up."""
 
 
+class RawStreams(Protocol):
+    """Operations on streams that carry no connection of this peer yet."""
+
+    def discard(self, stream: Any) -> None:
+        """Close a stream."""
+
+    async def present(self, stream: Any, ticket: bytes) -> None:
+        """Present a ticket to a relay, and wait for the other end. Raises LinkError."""
+
+    async def splice(self, one: Any, other: Any, pause_s: Callable[[int], float]) -> None:
+        """Copy both ways until the streams end, waiting `pause_s(size)` after each piece."""
+
+    def free_port(self, host: str) -> int:
+        """An unused port for the IP version of `host`. Raises LinkError."""
+
+    async def punch(self, port: int, address: Address) -> Any:
+        """Dial from `port` until the other side does the same in reverse; the caller limits the time."""
+
+
 class LinkTransport(Protocol):
     """Makes and accepts the connections of links.
 
@@ -49,6 +71,13 @@ class LinkTransport(Protocol):
 
     certificate: bytes
     key: bytes
+
+    @property
+    def raw(self) -> RawStreams:
+        """Relaying and punching."""
+
+    async def accept(self, connection: Connection, stream: Any, settings: LinkSettings) -> None:
+        """Start `connection` as the server on a relayed or punched stream. Raises OSError."""
 
     async def dial(
         self, addresses: Sequence[Address], settings: LinkSettings, likely: Address | None
@@ -78,6 +107,11 @@ class TlsTransport:
         self.key = certificate_key(self.certificate)
         self._server_context = server_context(certfile, keyfile)
         self._client_context = client_context()
+        self.raw = SocketStreams()
+
+    async def accept(self, connection: Connection, stream: Any, settings: LinkSettings) -> None:
+        """Start TLS as the server."""
+        await start_tls(connection, stream, self._server_context, settings.handshake_s)
 
     async def dial(
         self, addresses: Sequence[Address], settings: LinkSettings, likely: Address | None

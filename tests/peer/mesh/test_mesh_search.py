@@ -31,7 +31,7 @@ class Newcomer:
         self.owner = Owner()
         peers = tuple(each.member.address for each in doors)
         self.search = MeshSearch(
-            wired.home, wired.profile, UpOptions(peers=peers, **options), self.owner, wired.links.open_join, wired.name
+            wired.home, wired.profile, UpOptions(peers=peers, **options), self.owner, wired.links, wired.name
         )
 
     async def enter(self):
@@ -284,7 +284,7 @@ def test_a_second_profile_of_the_home_joins_without_a_question(tmp_path):
     async def test(bob, door):
         membership = (await Newcomer(bob, new=True).enter()).membership
         with bob.home.profile() as second:
-            search = MeshSearch(bob.home, second, UpOptions(), Owner(), bob.links.open_join, "bob-too")
+            search = MeshSearch(bob.home, second, UpOptions(), Owner(), bob.links, "bob-too")
             found = await search.enter()
         assert found.membership.mesh == membership.mesh and found.membership.name == "bob-too"
         assert found.membership.chain[:-1] == membership.chain and found.membership.id != membership.id

@@ -183,6 +183,7 @@ class Dispatcher:
             if changed:
                 step.refused.pop(worker.id, None)
             if worker.id in step.workers:
+                step.scheduler.path_changed(worker.id, worker.path)
                 if before is not None and before.slots != worker.slots:
                     self.granted(step.number, worker.id, worker.slots, now)
                     if step.single and not worker.slots:
@@ -292,10 +293,10 @@ class Dispatcher:
             prior = msgspec.structs.replace(prior, per_s=prior.per_s * max(1, worker.slots))
         held = self.recovered.take_batches(step.path, worker.id)
         if not held:
-            self.carry_out(step, step.scheduler.peer_joined(worker.id, usable, prior, now), now)
+            self.carry_out(step, step.scheduler.peer_joined(worker.id, usable, prior, now, worker.path), now)
             return
         # No slots yet: else the scheduler would add new items before those that the worker holds.
-        self.carry_out(step, step.scheduler.peer_joined(worker.id, 0, prior, now), now)
+        self.carry_out(step, step.scheduler.peer_joined(worker.id, 0, prior, now, worker.path), now)
         self._adopt(step, worker.id, held, now)
         self.carry_out(step, step.scheduler.slots_changed(worker.id, usable, now), now)
 

@@ -13,7 +13,9 @@ import enum
 import ipaddress
 import os
 import re
+import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
@@ -214,6 +216,16 @@ def networks(interfaces: Iterable[Interface]) -> list[IpNetwork]:
     """The networks of this device, loopback and VPNs included, link-local IPv6 excluded."""
     found = [ipaddress.ip_interface(text) for each in interfaces for text in each.addresses if "%" not in text]
     return [each.network for each in found if not (each.version == 6 and each.is_link_local)]
+
+
+def local_networks() -> list[IpNetwork]:
+    """The networks of this device without VPNs, at most a second old: strangers can cause many calls."""
+    return _local_networks(int(time.monotonic()))
+
+
+@lru_cache(maxsize=1)
+def _local_networks(_second: int) -> list[IpNetwork]:
+    return networks(each for each in current_interfaces() if each.kind is not InterfaceKind.VPN)
 
 
 def ip_address(text: str) -> IpAddress:

@@ -11,11 +11,12 @@ import contextlib
 import secrets
 import socket
 from collections.abc import Callable, Sequence
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from meshwit.lazy import is_installed
-from meshwit.peer.mesh.lan.interfaces import ip_address
+from meshwit.peer.mesh.lan.interfaces import ip_address, local_networks
 from meshwit.peer.mesh.lan.sightings import MESH_FIELD, SERVICE, Sighting, read_sighting
+from meshwit.peer.wire.addresses import is_inside, is_private, normalised
 
 HAS_ZEROCONF: Final = is_installed("zeroconf")
 """It has no wheel for Android, and is optional there."""
@@ -42,6 +43,24 @@ LOOKUP_MS: Final = 1500
 CLOSE_LIMIT_S: Final = 2.0
 
 Family = Literal[4, 6]
+
+
+class _LocalSources(asyncio.DatagramProtocol):
+    """Drops packets from the internet (RFC 6762, section 11), which zeroconf would answer with larger ones."""
+
+    def __init__(self, inner: Any) -> None:
+        self._inner = inner
+
+    def datagram_received(self, data: bytes, addr: Any) -> None:
+        host, port = normalised(*addr[:2])
+        if is_private(host) or (port == MDNS_PORT and is_inside(host, local_networks())):
+            self._inner.datagram_received(data, addr)
+
+    def error_received(self, exc: Exception) -> None:
+        self._inner.error_received(exc)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._inner.connection_lost(exc)
 
 
 class Responder:
@@ -75,6 +94,8 @@ class Responder:
             await self._zeroconf.zeroconf.async_wait_for_start()
         except Error as error:
             raise OSError(str(error) or "mDNS did not start") from error
+        for reader in self._zeroconf.zeroconf.engine.readers:
+            reader.transport.set_protocol(_LocalSources(reader.transport.get_protocol()))
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, SERVICE, handlers=[self._changed])
         self.ask()
 

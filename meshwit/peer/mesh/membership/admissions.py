@@ -105,12 +105,26 @@ class Admissions:
         return self._codes.new(time.time(), os.urandom, own=own, role=role), CODE_LIFETIME_S
 
     def new_token(
-        self, hours: float, addresses: Sequence[Address], *, own: bool = False, role: MeshRole | None = None
+        self,
+        hours: float,
+        addresses: Sequence[Address],
+        *,
+        outside: tuple[str, ...] = (),
+        own: bool = False,
+        role: MeshRole | None = None,
     ) -> str:
         """Create a token for many devices (`own`: same owner). Raises ValueError."""
         membership = self._keeper.membership
         return make_token(
-            membership, self._keeper.signer, time.time(), hours, addresses, os.urandom, own=own, role=role
+            membership,
+            self._keeper.signer,
+            time.time(),
+            hours,
+            addresses,
+            os.urandom,
+            outside=outside,
+            own=own,
+            role=role,
         )
 
     def pending(self) -> list[PendingView]:
@@ -137,7 +151,9 @@ class Admissions:
             return
         joiner = peer_id(stream.peer_key)
         handout = partial(self._handout, joiner)
-        admitter = Admitter(self._keeper.signer, stream.peer_key, handout, self._codes, os.urandom, time.time())
+        admitter = Admitter(
+            self._keeper.signer, stream.peer_key, handout, self._codes, os.urandom, time.time(), nearby=stream.is_nearby
+        )
         conversation = JoinConversation(admitter, stream, partial(self._perform, joiner))
         before = self._waiting.pop(joiner, None)
         if before is not None:

@@ -22,6 +22,9 @@ from meshwit.peer.mesh.address_book import DEFAULT_PORT, resolve
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
+from meshwit.peer.mesh.membership.reply_exchange import ReplyExchange, plan_exchange
+from meshwit.peer.network.findings import explain_silence
+from meshwit.peer.network.reply_codes import REPLY_S
 from meshwit.peer.system.home import account_name
 from meshwit.peer.trust.certificates import Certificate, clean_name
 from meshwit.peer.trust.join_effects import (
@@ -46,8 +49,11 @@ from meshwit.peer.trust.persons import PersonClaim, PersonOffer, new_person
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.trust.words import read_code
 from meshwit.peer.wire.addresses import Address, address_text
+from meshwit.peer.wire.happy_eyeballs import open_tcp
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link_errors import LinkError
+from meshwit.peer.wire.links import Links
+from meshwit.peer.wire.settings import DEFAULTS
 from meshwit.system import SYSTEM
 
 BROWSE_S: Final = 1.5
@@ -56,6 +62,8 @@ BROWSE_OPEN_S: Final = 0.7
 """Random extra time with `--open`, so that devices that start together do not all found a mesh."""
 INVITE_TRIES_S: Final = 60.0
 """Time for which a device with an invite looks for a member."""
+ANSWER_S: Final = 3.5
+"""Time for any of its addresses to accept a connection, before the user is told about NAT."""
 WHOSE_S: Final = 60.0
 """Timeout of the ownership prompt. Without an answer, the device starts unowned."""
 ASK_AGAIN_S: Final = 2.0
@@ -76,6 +84,7 @@ class MeshPlace(msgspec.Struct, frozen=True):
         host: certificate of the member that admitted this device or issued its token; None if unverified.
         way: the join method.
         own: the host claims to have the same owner as this device.
+        exchange: the exchange of codes by which it joined, if any.
     """
 
     membership: Membership
@@ -84,13 +93,13 @@ class MeshPlace(msgspec.Struct, frozen=True):
     host: Certificate | None = None
     way: JoinMethod = JoinMethod.OPEN
     own: bool = False
+    exchange: ReplyExchange | None = None
 
 
 class MeshSearch:
     """The search of one device for its mesh.
 
     Args:
-        open_join: connects to a member, by `GossipLinks.open_join`.
         name: of this device.
     """
 
@@ -100,14 +109,16 @@ class MeshSearch:
         profile: Profile,
         options: UpOptions,
         prompt: JoinPrompt,
-        open_join: OpenJoin,
+        links: Links,
         name: str,
     ) -> None:
         self._home = home
         self._profile = profile
         self._options = options
         self._prompt = prompt
-        self._open_join = open_join
+        self._links = links
+        self._problem = "no member was found on this network"
+        self._refusal = ""
         self._name = name
         self._members: dict[Address, tuple[Address, ...]] = {}
         """Members seen or named: all addresses of each, by its first one."""
@@ -131,27 +142,88 @@ class MeshSearch:
             token = read_token(text, time.time())
         except ValueError as error:
             raise UpError(str(error), "a member makes one with: meshwit invite --token") from error
-        await self._name_members([*token.addresses, *self._options.peers])
+        for host, port in (*token.addresses, *self._options.peers):
+            self._add(((host, port or DEFAULT_PORT),))
         discovery = Discovery(self._sighted)
-        problem = "no member was found on this network"
         try:
             await discovery.start()
-            deadline = time.monotonic() + INVITE_TRIES_S
-            while time.monotonic() < deadline:
-                for addresses in list(self._members.values()):
-                    ended = await self._ask(addresses, token=token)
-                    if isinstance(ended, Joined):
-                        return self._joined(ended, token.chain[-2])
-                    problem = ended.reason
-                    if ended.why in (RefusalKind.INVITE, RefusalKind.EXPELLED):
-                        raise UpError(ended.reason, ended.hint)
-                self._member_added.clear()
+            return await self._redeem(token)
+        finally:
+            await discovery.close()
+
+    async def _redeem(self, token: Token) -> MeshPlace:
+        """Offer the token to the members that answer. If none does, explain why, and try an exchange of codes."""
+        issuer, started = token.chain[-2], time.monotonic()
+        exchange: ReplyExchange | None = None
+        is_explained = False
+        while time.monotonic() - started < (REPLY_S if exchange else INVITE_TRIES_S):
+            self._member_added.clear()
+            left = [address for each in self._members.values() for address in each]
+            while (address := await self._first_to_answer(left)) is not None:
+                left.remove(address)
+                if joined := self._accepted(await self._ask([address], token=token)):
+                    return self._joined(joined, issuer)
+            if self._member_added.is_set():
+                continue
+            if not is_explained and time.monotonic() - started >= ANSWER_S:
+                is_explained, exchange = True, self._explain_silence(token)
+            if exchange is None:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(ASK_AGAIN_S):
                         await self._member_added.wait()
+            elif joined := self._accepted(await self._ask([exchange.join_at], token=token, open_join=self._punch)):
+                return msgspec.structs.replace(self._joined(joined, issuer), exchange=exchange)
+        raise UpError(f"no member of {token.mesh_name} admitted this device: {self._problem}", "run: meshwit doctor")
+
+    async def _first_to_answer(self, addresses: Sequence[Address]) -> Address | None:
+        """Race the addresses, since most lead nowhere from another network. A new sighting ends the race."""
+
+        async def race() -> Address | None:
+            try:
+                sock, address = await open_tcp(addresses, DEFAULTS)
+            except LinkError:
+                return None
+            sock.close()
+            return address
+
+        racing, sighted = asyncio.create_task(race()), asyncio.create_task(self._member_added.wait())
+        try:
+            await asyncio.wait((racing, sighted), timeout=ANSWER_S, return_when=asyncio.FIRST_COMPLETED)
+            return racing.result() if racing.done() else None
         finally:
-            await discovery.close()
-        raise UpError(f"no member of {token.mesh_name} admitted this device: {problem}", "run: meshwit doctor")
+            racing.cancel()
+            sighted.cancel()
+            await asyncio.gather(racing, sighted, return_exceptions=True)
+
+    def _accepted(self, ended: Joined | JoinRefused) -> Joined | None:
+        """The admission, if it is one. Raises UpError for a refusal that every member would repeat."""
+        if isinstance(ended, Joined):
+            return ended
+        if ended.why in (RefusalKind.INVITE, RefusalKind.EXPELLED):
+            raise UpError(ended.reason, ended.hint)
+        self._problem = ended.reason
+        if ended.why not in (RefusalKind.WRONG_MESH, RefusalKind.GIVEN_UP):
+            self._refusal = ended.reason
+        return None
+
+    def _explain_silence(self, token: Token) -> ReplyExchange | None:
+        exchange = plan_exchange(token, self._profile.key.id, self._options.public_addresses or ())
+        port = token.addresses[-1][1] if token.addresses else DEFAULT_PORT
+        could_reply = bool(token.outside) and exchange is None
+        text = self._refusal or explain_silence(token.addresses, token.chain[-2].name, port, has_outside=could_reply)
+        if exchange is None:
+            self._prompt.say(text)
+        else:
+            self._prompt.waiting(f"{text.splitlines()[0]}\n{exchange.instructions}")
+        return exchange
+
+    async def _punch(self, address: Address) -> JoinStream:
+        try:
+            async with asyncio.timeout(INVITE_TRIES_S):
+                stream = await self._links.raw.punch(address[1], address)
+        except TimeoutError:
+            raise LinkError("timeout", "the reply code was not used there, or a router's NAT changes ports") from None
+        return await self._links.join_over(stream, address)
 
     async def _by_search(self) -> MeshPlace:
         options = self._options
@@ -265,13 +337,19 @@ class MeshSearch:
     # --- one member --------------------------------------------------------------------------------------------
 
     async def _ask(
-        self, addresses: Sequence[Address], *, code: str = "", token: Token | None = None, accept_open: bool = False
+        self,
+        addresses: Sequence[Address],
+        *,
+        code: str = "",
+        token: Token | None = None,
+        accept_open: bool = False,
+        open_join: OpenJoin | None = None,
     ) -> Joined | JoinRefused:
         """Try to join through one member; an unreachable member counts as GIVEN_UP."""
         problem = "it has no address"
         for address in addresses:
             try:
-                stream: JoinStream = await self._open_join(address)
+                stream: JoinStream = await (open_join or self._links.open_join)(address)
             except LinkError as error:
                 problem = f"{address_text(address)}: {error.message}"
                 continue
@@ -288,7 +366,10 @@ class MeshSearch:
                 agreed = await self._prompt.confirm(asked[0].words, asked[0].name)
                 conversation.perform(joiner.confirm(time.time()) if agreed else joiner.deny(time.time()))
             if ending:
-                return ending[0]
+                ended = ending[0]
+                if isinstance(ended, Joined) and open_join is None:  # the member may not know that this address works
+                    return msgspec.structs.replace(ended, addresses=tuple(dict.fromkeys((address, *ended.addresses))))
+                return ended
             problem = f"{address_text(address)} hung up"
         return JoinRefused(problem, "", RefusalKind.GIVEN_UP)
 

@@ -51,7 +51,7 @@ class HandshakeFactory:
             gone=gone,
         )
 
-    def server(self, joins: bool, refuses: Callable[[PeerId, bytes], str]) -> ServerHandshake:
+    def server(self, joins: bool, refuses: Callable[[PeerId, bytes], str], *, nearby: bool = True) -> ServerHandshake:
         """Makes the side that was dialled; the arguments are those of `ServerHandshake`."""
         return ServerHandshake(
             authority=self._authority,
@@ -61,6 +61,7 @@ class HandshakeFactory:
             nonce=self._entropy(NONCE_BYTES),
             joins=joins,
             refuses=refuses,
+            nearby=nearby,
         )
 
     def _about(self) -> PeerInfo:

@@ -35,6 +35,7 @@ from meshwit.peer.wire.handshake.messages import (
     NONCE_BYTES,
     PROTOCOL,
     PROTOCOL_MIN,
+    About,
     Challenge,
     HandshakeAccepted,
     Hello,
@@ -139,6 +140,7 @@ class _HandshakeSide:
         self._authority = authority
         self._verify = verify
         self._info = about
+        self._shown_name = about.name
         self._certificate = hashlib.sha256(certificate).digest()
         self._nonce = nonce
         self._protocols = protocols
@@ -173,7 +175,7 @@ class _HandshakeSide:
         over = self.state in (HandshakeState.FAILED, HandshakeState.PROVED)
         self.state = HandshakeState.FAILED
         low, high = self._protocols
-        refusal = Refusal(kind, message, low, high, self._info.name)
+        refusal = Refusal(kind, message, low, high, self._shown_name)
         failed = HandshakeFailed(kind, message, hint, local=True)
         return [*([] if over else [SendPayload(_ENCODER.encode(refusal))]), failed]
 
@@ -271,6 +273,7 @@ class ServerHandshake(_HandshakeSide):
 
     Args:
         certificate: its own, as TLS shows it.
+        nearby: the client is on the local network. Others learn this peer's name only as members.
         joins: lets devices join through it.
         refuses: returns the reason to refuse a member, by its id and `PeerInfo.instance`; empty if there is none.
     """
@@ -284,12 +287,14 @@ class ServerHandshake(_HandshakeSide):
         certificate: bytes,
         nonce: bytes,
         joins: bool = False,
+        nearby: bool = True,
         refuses: Callable[[PeerId, bytes], str] = lambda _peer, _instance: "",
         protocols: tuple[int, int] = (PROTOCOL_MIN, PROTOCOL),
     ) -> None:
         super().__init__(authority, verify, about, certificate, nonce, protocols, HandshakeState.AWAIT_HELLO)
         self._refuses = refuses
         self._joins = joins
+        self._shown_name = about.name if nearby else ""
         self._hello: Hello | None = None
         self._protocol = 0
         self._signed = b""
@@ -352,8 +357,9 @@ class ServerHandshake(_HandshakeSide):
         self.state = HandshakeState.PROVED
         chain = proof.chain if member else b""
         info = proved_info(hello.key, proof.about, hello.instance, self._protocol, chain)
+        about = about_of(self._info, hello.purpose) if member else About(self._shown_name)
         return [
-            SendPayload(_ENCODER.encode(HandshakeAccepted(about_of(self._info, hello.purpose)))),
+            SendPayload(_ENCODER.encode(HandshakeAccepted(about))),
             Proved(info, hello.purpose, proof.gone),
         ]
 

@@ -1,0 +1,1 @@
+"""Links across routers: public addresses, relays, hole punching and path measurement."""
