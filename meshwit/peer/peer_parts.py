@@ -215,6 +215,7 @@ class Parts:
         self.links.on_message(
             Channel.DIRECTORY, lambda link, raw: self.directory.received(link.peer, link.address, raw)
         )
+        self.admissions.pass_on = lambda issuer: self.contact.traversal.call(self.me, issuer)
         self.links.on_join = self.admissions.serve
         self.datagrams.on_datagram(DatagramKind.DIRECTORY, self.directory.received)
         self.keeper.on_change.append(self._membership_changed)

@@ -1,10 +1,12 @@
 """One mesh across NAT routers, with real peers. `benchmarks/networks.py` measures the times."""
 
 import os
+import time
 
 import pytest
 
 from meshwit.peer.network.port_mapping import LIBRARY
+from meshwit.peer.trust.join_tokens import read_token
 from tests.mesh.across_routers import captured, meet_at, sites
 from tests.mesh.devices import wait_for
 
@@ -143,3 +145,15 @@ def test_a_blob_enters_a_site_once_and_a_standby_is_elsewhere(tmp_path):
             standbys = wait_for(lambda: max((job["standbys"] for job in home[0].get("jobs")), default=[]), "standbys")
         home[0].finish(run)
         assert standbys[1:] == ["hub1"]
+
+
+def test_a_relay_passes_on_a_join_that_its_role_cannot_grant(tmp_path):
+    with sites(tmp_path, hub="public", a="home", b="office") as (lab, (hub, a, b)):
+        a.up("--new", "--public-address", lab.routers["a"].address)
+        a.wait_until_up()
+        hub.up("--invite", a.tell("invite", "--token", "--role", "viewer").strip(), "--when", "never")
+        a.tell("approve", hub.reply_code())
+        wait_for(lambda: (hub.host.address, 7723) in read_token(a.token(), time.time()).addresses, "a dial-back", hub)
+        b.up("--invite", a.token())
+        a.wait_for_route(b, "relayed")
+        assert "b1 is passed on" in hub.said() and "b1 is admitted" in a.said()

@@ -38,6 +38,8 @@ SHORT = {
     "loss-5": [Task("loss-5", 1, 8, 300.0)],
     "loss-20": [Task("loss-20", 1, 8, 300.0)],
     "wide": [Task("wide", 1, 200, 0.0)],
+    "nat": [Task("nat", seed, 8, 0.0) for seed in range(3)],
+    "nat-jobs": [Task("nat-jobs", seed, 8, 0.0) for seed in range(3)],
 }
 """Seeds by scenario; if there are several, the first is played twice."""
 

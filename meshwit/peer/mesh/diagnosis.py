@@ -123,7 +123,7 @@ def diagnose_network(observed: Observations) -> list[Finding]:
             observed.network,
             reachable_addresses(observed.interfaces),
             observed.port or DEFAULT_PORT,
-            is_alone=observed.peers_alive <= 1,
+            is_alone=observed.peers_alive <= 1 and not observed.seen,
         ),
         *describe_links(observed.peers),
         *_meshes(observed),

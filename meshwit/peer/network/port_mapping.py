@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from ipaddress import IPv4Address
+from types import SimpleNamespace
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -24,6 +25,8 @@ _REQUESTS_S: Final = 5.0
 _RELEASE_S: Final = 1.5
 _PORTS_TRIED: Final = 8
 _CONFLICT: Final = 718
+_ANY_HOST: Final = SimpleNamespace(exploded="")
+"""The wildcard of UPnP is an empty string, which the library's address parameter cannot express."""
 _GATEWAY: Final = "urn:schemas-upnp-org:device:InternetGatewayDevice:1"
 
 
@@ -79,7 +82,14 @@ class PortMapping:
             for port in [*(self._lease[1:] if self._lease else ()), *ports]:
                 try:
                     await router.async_add_port_mapping(
-                        None, port, "TCP", self._port, _source_for(host), True, "meshwit", timedelta(seconds=LEASE_S)
+                        _ANY_HOST,
+                        port,
+                        "TCP",
+                        self._port,
+                        _source_for(host),
+                        True,
+                        "meshwit",
+                        timedelta(seconds=LEASE_S),
                     )
                 except Exception as error:
                     if getattr(error, "error_code", 0) != _CONFLICT:
@@ -94,7 +104,7 @@ class PortMapping:
             router, port = self._lease
             with suppress(Exception):  # the lease then expires
                 async with asyncio.timeout(_RELEASE_S):
-                    await router.async_delete_port_mapping(None, port, "TCP")
+                    await router.async_delete_port_mapping(_ANY_HOST, port, "TCP")
 
 
 def _import_library() -> list[Any]:

@@ -33,7 +33,7 @@ from meshwit.peer.network.messages import (
 )
 from meshwit.peer.network.path_choice import RelayCandidate, choose_relays, punch_hosts, upgrade_pause_s
 from meshwit.peer.network.reachability import Reachability, is_remote_host, same_version
-from meshwit.peer.network.relay import TICKET_S, Relay
+from meshwit.peer.network.relay import Relay
 from meshwit.peer.network.requests import PathRequests
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.frames import Channel
@@ -180,7 +180,7 @@ class Traversal:
             failures[relay] += 1
             reply = await self._requests.ask(relay, AskRelay(peer), within_s=RELAY_REPLY_S + 2 * hop.backlog_s)
             if reply is not None and reply.ticket:
-                with suppress(LinkError, TimeoutError):
+                with suppress(LinkError):
                     await self._links.link_over(await self._open_circuit(hop, reply.ticket), peer, relay)
             elif reply is not None and reply.accepted:
                 introducers.append(relay)
@@ -188,15 +188,8 @@ class Traversal:
             await self._punch(peer, host, introducers[0])
 
     async def _open_circuit(self, relay: Link, ticket: bytes) -> Any:
-        async with asyncio.timeout(TICKET_S):
-            public = self._members.public_of(relay.peer)
-            stream = await self._links.dial([relay.address] if relay.can_redial else [*public, relay.address])
-            try:
-                await self._links.raw.present(stream, ticket)
-            except BaseException:
-                self._links.raw.discard(stream)
-                raise
-        return stream
+        public = () if relay.can_redial else self._members.public_of(relay.peer)
+        return await self._links.dial_relay([*public, relay.address], ticket)
 
     # --- direct links ------------------------------------------------------------------------------------------------
 
@@ -309,15 +302,19 @@ class Traversal:
     def _reserve(self, caller: Link, target: PeerId) -> PathReply:
         if target not in self.statuses or target == caller.peer or caller.ended is not None:
             return PathReply()
-        ends = caller, self._links.links[target]
-        can_arrive = all(each.relay is None and (each.is_redialable or self.reachability.proven) for each in ends)
-        tickets = self.relay.reserve(caller.peer, target) if can_arrive else []
-        if tickets and self._requests.send(target, RelayCall(tickets[1])):
-            return PathReply(accepted=True, ticket=tickets[0])
-        return PathReply(accepted=True)
+        return PathReply(accepted=True, ticket=self.call(caller.peer, target) if self._can_arrive(caller) else b"")
+
+    def call(self, caller: PeerId, target: PeerId) -> bytes:
+        """Ask a linked member to connect to this relay. Returns the ticket for the other end; empty if impossible."""
+        can_arrive = target in self.statuses and self._can_arrive(self._links.links[target])
+        tickets = self.relay.reserve(caller, target) if can_arrive else []
+        return tickets[0] if tickets and self._requests.send(target, RelayCall(tickets[1])) else b""
+
+    def _can_arrive(self, link: Link) -> bool:
+        return link.relay is None and (link.is_redialable or bool(self.reachability.proven))
 
     async def _accept_circuit(self, relay: Link, ticket: bytes) -> None:
-        with suppress(LinkError, TimeoutError):
+        with suppress(LinkError):
             await self._links.accept_over(await self._open_circuit(relay, ticket), relay.peer)
 
     async def _accept_punch(self, port: int, address: Address, within_s: float) -> None:

@@ -114,6 +114,7 @@ class Admitter:
         entropy: returns random bytes.
         now: the time at which the connection was made.
         nearby: the joiner is on the local network. Otherwise it learns not even the mesh name before admission.
+        pass_on: returns a relay ticket to the issuer of a valid token that this member cannot redeem; may be empty.
 
     Attributes:
         name: of the joiner, by its own account.
@@ -130,7 +131,9 @@ class Admitter:
         now: float,
         *,
         nearby: bool = True,
+        pass_on: Callable[[PeerId], bytes] = lambda _issuer: b"",
     ) -> None:
+        self._pass_on = pass_on
         self._nearby = nearby
         self.joiner_key = joiner_key
         self.admitter_key = signer.public_key
@@ -342,7 +345,8 @@ class Admitter:
         granted = inviter_role if host is not None else min(inviter_role, MeshRole.TRUSTED if role is None else role)
         # A trusted device has always been able to redeem the tokens for the founder's own devices.
         if role_in(membership.chain, handout.roles) < (min(granted, MeshRole.TRUSTED) if role is None else granted):
-            return self._refuse(RefusalKind.DENIED, f"a device with at least the role `{granted}` must be online")
+            reason = f"a device with at least the role `{granted}` must be online"
+            return self._refuse(RefusalKind.DENIED, reason, ticket=self._pass_on(inviter[-1].id) if inviter else b"")
         name = unique_name(self.name, handout.taken | {membership.name})
         certificate = issue(self._signer, membership.mesh, self.joiner_key, name, now, expiry_for(granted))
         chain: Chain = (*membership.chain, certificate)
@@ -361,9 +365,9 @@ class Admitter:
             "it can only come back as a new device: run meshwit leave, then meshwit up",
         )
 
-    def _refuse(self, why: RefusalKind, reason: str, hint: str = "") -> list[Effect]:
+    def _refuse(self, why: RefusalKind, reason: str, hint: str = "", ticket: bytes = b"") -> list[Effect]:
         self.state = AdmitterState.DONE
-        return [SendMessage(encode(JoinRefusal(why, reason, hint))), JoinRefused(reason, hint, why)]
+        return [SendMessage(encode(JoinRefusal(why, reason, hint, ticket))), JoinRefused(reason, hint, why, ticket)]
 
     def _enter(self, state: AdmitterState, deadline: float) -> None:
         self.state = state

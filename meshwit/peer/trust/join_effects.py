@@ -114,11 +114,13 @@ class JoinRefused(msgspec.Struct, frozen=True):
         reason: human-readable reason.
         hint: the fix; may be empty.
         why: machine-readable reason.
+        ticket: if set, the member relays a connection that presents it to the token's issuer.
     """
 
     reason: str
     hint: str
     why: RefusalKind
+    ticket: bytes = b""
 
 
 Effect = SendMessage | Show | AskCode | Confirm | Joined | Admit | JoinRefused

@@ -105,6 +105,7 @@ class JoinRefusal(msgspec.Struct, frozen=True, array_like=True, tag=11):
     why: int
     reason: str
     hint: str = ""
+    ticket: bytes = b""
 
 
 class WelcomeBody(msgspec.Struct, frozen=True, array_like=True):
@@ -168,6 +169,7 @@ def refused_by_other(message: JoinRefusal) -> JoinRefused:
         plain(message.reason) or "the other side refused",
         plain(message.hint),
         RefusalKind(message.why) if message.why in kinds else RefusalKind.PROTOCOL,
+        message.ticket,
     )
 
 

@@ -252,9 +252,19 @@ class Links:
         """Where this peer listens on its interfaces."""
         return self._info().addresses
 
-    async def dial(self, addresses: Sequence[Address]) -> Any:
-        """A raw stream to the first address that answers; the caller limits the time. Raises LinkError."""
-        return (await self._transport.dial(addresses, self._settings, None))[0]
+    async def dial_relay(self, addresses: Sequence[Address], ticket: bytes) -> Any:
+        """A raw stream through the relay that issued a ticket. Raises LinkError."""
+        try:
+            async with asyncio.timeout(self._settings.handshake_s):
+                stream, _ = await self._transport.dial(addresses, self._settings, None)
+                try:
+                    await self.raw.present(stream, ticket)
+                except BaseException:
+                    self.raw.discard(stream)
+                    raise
+        except TimeoutError:
+            raise LinkError("timeout", "the other end did not arrive at the relay") from None
+        return stream
 
     async def identify(self, address: Address, within_s: float) -> PeerId:
         """The peer that answers at an address, without linking to it. Raises LinkError."""
@@ -269,7 +279,7 @@ class Links:
         return await self._dialer.link_over(stream, peer, relay)
 
     async def join_over(self, stream: Any, address: Address) -> JoinStream:
-        """Ask for admission over a punched stream. Raises LinkError."""
+        """Ask for admission over a relayed or punched stream. Raises LinkError."""
         return await self._dialer.join_over(stream, address)
 
     async def accept_over(self, stream: Any, relay: PeerId | None = None) -> None:

@@ -28,10 +28,12 @@ from meshwit.peer.blobs.exchange import TICK_S, Exchange
 from meshwit.peer.blobs.manifest import Manifest, content_hash
 from meshwit.peer.blobs.messages import Chunk, Message, encode
 from meshwit.peer.blobs.settings import BlobSettings
+from meshwit.peer.blobs.site_import import Site
 
 CHUNK_BYTES = 1024
 SETTINGS = BlobSettings(chunk_bytes=CHUNK_BYTES, small_bytes=256)
 LATENCY_S = 0.005
+BETWEEN_SITES_S = 0.02
 
 
 def peer(number: int) -> PeerId:
@@ -58,7 +60,12 @@ class SwarmPeer:
         self.id = peer(number)
         self.chunk_s = 1 / chunks_per_s
         self.up_free_at = 0.0
-        self.core = Exchange(random.Random(number), lambda other: swarm.linked(self.id, other), SETTINGS)
+        site = Site(
+            self.id,
+            lambda other: swarm.sites[other] != swarm.sites[self.id],
+            lambda: [other for other in swarm.peers if other != self.id and swarm.linked(self.id, other)],
+        )
+        self.core = Exchange(random.Random(number), lambda other: swarm.linked(self.id, other), SETTINGS, site)
         self.blobs: dict[bytes, bytes] = {}
         self.manifests: dict[bytes, Manifest] = {}
         self.parts: dict[bytes, tuple[Manifest, dict[int, bytes]]] = {}
@@ -135,6 +142,7 @@ class Swarm:
     def __init__(self) -> None:
         self.now = 0.0
         self.peers: dict[PeerId, SwarmPeer] = {}
+        self.sites: defaultdict[PeerId, str] = defaultdict(str)
         self.cut: set[frozenset[PeerId]] = set()
         self._events: list[tuple[float, int, Callable[[], None]]] = []
         self._numbers = itertools.count()
@@ -161,6 +169,8 @@ class Swarm:
         """A message on its way; those between the same two stay in order."""
         self.messages[type(message)] += 1
         payload = encode(message)
+        if self.sites[sender.id] != self.sites[to]:
+            when += BETWEEN_SITES_S
         when = self._in_order[sender.id, to] = max(when, self._in_order[sender.id, to])
 
         def arrive() -> None:

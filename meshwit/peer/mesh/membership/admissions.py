@@ -84,6 +84,8 @@ class Admissions:
         on_own: Callable[[PeerId, PeerId], None],
         roles: Callable[[], Mapping[str, MeshRole]] = dict,
     ) -> None:
+        self.pass_on: Callable[[PeerId], bytes] = lambda _issuer: b""
+        """See `Admitter`."""
         self._roles = roles
         self._keeper = keeper
         self._taken = taken
@@ -152,7 +154,14 @@ class Admissions:
         joiner = peer_id(stream.peer_key)
         handout = partial(self._handout, joiner)
         admitter = Admitter(
-            self._keeper.signer, stream.peer_key, handout, self._codes, os.urandom, time.time(), nearby=stream.is_nearby
+            self._keeper.signer,
+            stream.peer_key,
+            handout,
+            self._codes,
+            os.urandom,
+            time.time(),
+            nearby=stream.is_nearby,
+            pass_on=self.pass_on,
         )
         conversation = JoinConversation(admitter, stream, partial(self._perform, joiner))
         before = self._waiting.pop(joiner, None)
@@ -202,6 +211,8 @@ class Admissions:
                 self._notify("admitted", f"{certificate.name} is admitted {_HOW[way]}")
                 if host is not None:
                     self._on_own(certificate.id, host)
+            case JoinRefused(ticket=ticket) if ticket:
+                self._notify("gone", f"{name} is passed on to the device that invited it")
             case JoinRefused(reason=reason):
                 self._notify("refused", f"{name or 'a device'} is not admitted: {reason}")
             case SendMessage() | AskCode() | Confirm() | Joined():

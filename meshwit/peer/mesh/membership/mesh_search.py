@@ -161,8 +161,11 @@ class MeshSearch:
             left = [address for each in self._members.values() for address in each]
             while (address := await self._first_to_answer(left)) is not None:
                 left.remove(address)
-                if joined := self._accepted(await self._ask([address], token=token)):
-                    return self._joined(joined, issuer)
+                ended = await self._ask([address], token=token)
+                if isinstance(ended, JoinRefused) and ended.ticket:
+                    ended = await self._ask([address], token=token, open_join=partial(self._relayed, ended.ticket))
+                if joined := self._accepted(ended):  # the member may not know that this address leads to it
+                    return msgspec.structs.replace(self._joined(joined, issuer), contacts=(address, *joined.addresses))
             if self._member_added.is_set():
                 continue
             if not is_explained and time.monotonic() - started >= ANSWER_S:
@@ -216,6 +219,9 @@ class MeshSearch:
         else:
             self._prompt.waiting(f"{text.splitlines()[0]}\n{exchange.instructions}")
         return exchange
+
+    async def _relayed(self, ticket: bytes, address: Address) -> JoinStream:
+        return await self._links.join_over(await self._links.dial_relay([address], ticket), address)
 
     async def _punch(self, address: Address) -> JoinStream:
         try:
@@ -366,10 +372,7 @@ class MeshSearch:
                 agreed = await self._prompt.confirm(asked[0].words, asked[0].name)
                 conversation.perform(joiner.confirm(time.time()) if agreed else joiner.deny(time.time()))
             if ending:
-                ended = ending[0]
-                if isinstance(ended, Joined) and open_join is None:  # the member may not know that this address works
-                    return msgspec.structs.replace(ended, addresses=tuple(dict.fromkeys((address, *ended.addresses))))
-                return ended
+                return ending[0]
             problem = f"{address_text(address)} hung up"
         return JoinRefused(problem, "", RefusalKind.GIVEN_UP)
 
