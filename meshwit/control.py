@@ -7,7 +7,8 @@ fail, such as when it needs a local peer and none is running. Returned strings a
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -30,7 +31,11 @@ from meshwit.peer.control.views import (
     PeerView,
     PersonChange,
     PersonView,
+    QueueView,
     RoleName,
+    UsageField,
+    UsageQuery,
+    UsageRow,
 )
 from meshwit.plugins.discovery import installed
 
@@ -156,14 +161,25 @@ def plan(script: str | Path | Program, *args: object, job: str | None = None, **
     return lines
 
 
-def resume(job: str, *, again: bool | None = None) -> MeshJob:
+def resume(job: str, *, again: bool | None = None, items: Iterable[int] | None = None) -> MeshJob:
     """Resume a job by id or name; for a finished job, recompute what failed.
 
     Args:
         again: rerun items that may already have run; if False, count them as failed.
+        items: of a finished job, the positions of the items to compute again, from 0.
     """
     peer = running_peer()
-    return attach(peer.resume_job(resolve_job(job, peer).id, again))
+    return attach(peer.resume_job(resolve_job(job, peer).id, again, items))
+
+
+def queue() -> QueueView:
+    """Each person's unfinished jobs in the order in which they run, with their reasons for waiting."""
+    return running_peer().queue()
+
+
+def usage(*by: UsageField, since: date | None = None, until: date | None = None) -> list[UsageRow]:
+    """Device hours, grouped by any of `person` (the default), `job`, `day` and `device`."""
+    return running_peer().usage(UsageQuery(by or ("person",), since, until))
 
 
 def install(package: str | Path) -> str:

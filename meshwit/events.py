@@ -161,6 +161,13 @@ class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
     job: str
 
 
+class JobWaiting(Event, frozen=True, tag="queued"):
+    """None of the job's tasks is running. `starts_at` is the estimated start in seconds since 1970, if known."""
+
+    reason: str
+    starts_at: float | None = None
+
+
 class Lane(msgspec.Struct, frozen=True):
     """One worker process's activity: `state` is `idle`, `running` or `starting`; `item` is being computed.
 
@@ -290,6 +297,7 @@ JobEvent: TypeAlias = (
     | FoldersFilled
     | FilesRead
     | EarlierRunFound
+    | JobWaiting
     | Printed
     | ItemFailed
     | WorkerDied

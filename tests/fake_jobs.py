@@ -34,6 +34,7 @@ class FakeJob:
         self.id = id
         self.on_event = on_event
         self.script = SCRIPT
+        self.notice = ""
         self.outline: JobOutline | None = None
         self.forbids = False
         self.asked: list[str] = []

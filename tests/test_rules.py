@@ -137,7 +137,8 @@ CORE_MODULES = (
     ),
     "meshwit/peer/device/messages.py",
     "meshwit/peer/bulletin/board.py",
-    "meshwit/peer/people/mesh_policy.py",
+    *(f"meshwit/peer/people/{name}.py" for name in ("mesh_policy", "usage")),
+    *(f"meshwit/peer/queue/{name}.py" for name in ("start_times", "timetable", "waiting")),
     "meshwit/peer/rates/peer_speeds.py",
     "meshwit/peer/rates/item_durations.py",
     *(

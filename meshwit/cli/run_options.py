@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_pattern
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)
 _SECONDS = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
@@ -46,6 +47,7 @@ class RunOptions(NamedTuple):
     standbys: int = 2
     on_end: str = ""
     typed: frozenset[str] = frozenset()
+    queue: JobOptions = NO_OPTIONS
 
     @property
     def submit_fields(self) -> dict[str, Any]:
@@ -58,6 +60,7 @@ class RunOptions(NamedTuple):
             "standbys": self.standbys,
             "only": list(self.only) or None,
             "on_end": self.on_end,
+            "queue": self.queue,
             "brief": not self.as_json,
         }
 
@@ -102,3 +105,14 @@ def checked_roots(roots: list[Path]) -> tuple[Path, ...]:
         if not root.is_dir():
             raise CommandError(f"--root: there is no folder {root}")
     return tuple(roots) or (Path.cwd(),)
+
+
+def parse_ranges(text: str, noun: str) -> list[int]:
+    """The numbers of `10-50,80`. Raises CommandError."""
+    found: dict[int, None] = {}
+    for part in filter(None, text.split(",")):
+        first, dash, last = part.strip().partition("-")
+        if not first.isdecimal() or (dash and not last.isdecimal()) or not 0 <= int(last or first) - int(first) < 2**21:
+            raise CommandError(f'"{text}" is not a valid {noun} range', "for example, 10-50,80")
+        found |= dict.fromkeys(range(int(first), int(last or first) + 1))
+    return list(found)

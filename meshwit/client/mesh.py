@@ -149,6 +149,10 @@ class MeshJob:
         """Cancel the job within a second, keeping results so far."""
         self._job.cancel()
 
+    def edit(self, *, title: str | None = None, priority: int | None = None) -> JobView:
+        """Change the job's title, or its priority among its owner's jobs."""
+        return running_peer().edit_job(self.id, title, priority)
+
     def explain(self, item: int | None = None) -> list[str]:
         """Explain the job's state, or the placement of an item in its latest Grid steps."""
         return running_peer().explain(self.id, item)
@@ -198,7 +202,8 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 
     Args:
         script: as for `run`, like the other arguments.
-        params: the job's parameters, plus `keep_s` (seconds to keep results) and `standbys`.
+        params: the job's parameters, plus `keep_s` (seconds to keep results), `standbys`, `title`, `priority`,
+            `at` (a string or datetime), `after` (a job or its id) and `every`.
 
     Raises:
         ScriptError: the script has errors.

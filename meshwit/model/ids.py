@@ -10,6 +10,7 @@ import base64
 import hashlib
 import re
 from functools import lru_cache
+from hashlib import sha256
 from typing import Final, NewType
 
 PeerId = NewType("PeerId", str)
@@ -63,3 +64,9 @@ def id_text(raw: bytes) -> str:
 
 def _id(public_key: bytes) -> str:
     return id_text(hashlib.sha256(public_key).digest()[:ID_BYTES])
+
+
+@lru_cache(maxsize=4096)
+def scatter(subject: str, device: str) -> int:
+    """A sort key that orders devices differently for each subject, and the same on every peer."""
+    return int.from_bytes(sha256(f"{subject} {device}".encode()).digest()[:8])

@@ -5,6 +5,7 @@ They are summarized at the end, so users need not watch a job to know what its r
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
@@ -234,3 +235,10 @@ def _named(failure: Failure) -> str:
 
 def _item(failure: Failure) -> str:
     return _named(failure) + (f" on {one_line(failure.peer, 60)}" if failure.peer else "")
+
+
+def waiting_text(reason: str, starts_at: float | None) -> str:
+    """`waiting behind shot 4 of den; expected start Mon 14:05`; empty without a reason."""
+    is_estimate = starts_at is not None and not reason.startswith("until ")
+    start = f"; expected start {time.strftime('%a %H:%M', time.localtime(starts_at))}" if is_estimate else ""
+    return f"waiting {one_line(reason, 300)}{start}" if reason else ""

@@ -51,6 +51,7 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
         submitted_at: seconds since 1970; 0 if unknown.
         guest: name of a guest without a device, for whom that peer submitted it.
         interactive: it is a Python program's calls, which run beside the owner's first job instead of queueing.
+        name: of the job in its script, or of the program.
     """
 
     device: str
@@ -59,3 +60,4 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     priority: int = 0
     guest: str = ""
     interactive: bool = False
+    name: str = ""

@@ -33,6 +33,7 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
@@ -270,6 +271,8 @@ class JobEngine:
         time_limit_s: float | None = None,
         memory_max_bytes: int | None = None,
         safety: Safety = Safety(),  # noqa: B008 - frozen
+        queue: JobOptions = NO_OPTIONS,
+        guest: str = "",
     ) -> RunningJob:
         """Lead a new job. If this peer stores jobs, the job outlives it as set by `safety`.
 
@@ -281,6 +284,7 @@ class JobEngine:
             return self.replicated.start(
                 program, job, arguments, on_event,
                 roots=roots, time_limit_s=time_limit_s, memory_max_bytes=memory_max_bytes, safety=safety,
+                queue=queue, guest=guest,
             )  # fmt: skip
         defaults = self._defaults(time_limit_s, memory_max_bytes)
         return self.leader_service.start(program, job, arguments, on_event, roots=roots, defaults=defaults)

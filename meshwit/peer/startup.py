@@ -33,7 +33,7 @@ from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.engine import JobEngine
-from meshwit.peer.jobs.job_requests import JobRequests, sandbox_of, settings_of
+from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.lan.interfaces import local_networks
@@ -46,6 +46,9 @@ from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_
 from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.people.routes import people_routes
+from meshwit.peer.queue.queued_jobs import QueuedJobs
+from meshwit.peer.queue.scheduled_jobs import ScheduledJobs
+from meshwit.peer.queue.work_monitor import WorkMonitor
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.join_tokens import read_token
@@ -158,7 +161,9 @@ async def running_parts(
         engine = await stack.enter_async_context(
             JobEngine(installed(), settings, profile.key.id, own.profile.name, parts)
         )
-        jobs = JobRequests(engine, parts.roster)
+        monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
+        scheduled = ScheduledJobs(engine, parts.bulletin, parts.policy, parts.online, event_feed.tell)
+        jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
         jobs.listen(links)
         # Nothing else is awaited until midway through `parts.start`. Members that keep a link to this peer dial it
         # immediately, and its components must be listening by then.
@@ -168,6 +173,8 @@ async def running_parts(
         stack.push_async_callback(parts.close)
         local_peers = [(LOOPBACK, each) for each in ports_of_other_profiles(profile.folder)]
         await parts.start(jobs, [*place.contacts, *contacts, *local_peers])
+        for work in (monitor.run(), scheduled.run(), jobs.report_waiting()):
+            parts.spawn(work)
         if options.person and parts.persons.undecided:
             parts.persons.name_owner(options.person)
         parts.notices.happened(
@@ -176,7 +183,12 @@ async def running_parts(
             time.strftime("%H:%M"),
         )
         control = ControlServer(
-            api, profile.folder, jobs=jobs, for_command=options.for_command, routes=people_routes(parts.people)
+            api,
+            profile.folder,
+            jobs=jobs,
+            for_command=options.for_command,
+            routes=people_routes(parts.people, jobs),
+            usage=monitor.usage,
         )
         await control.start()
         stack.push_async_callback(control.close)

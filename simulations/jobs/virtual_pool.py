@@ -86,6 +86,10 @@ class VirtualPool:
         """Number of further batches that could run or be prefetched now."""
         return max(0, 2 * self.size - len(self._queue) - sum(slot.batch is not None for slot in self._slots))
 
+    def running(self) -> list[VirtualBatch]:
+        """The batches that occupy a slot."""
+        return [slot.batch for slot in self._slots if slot.batch is not None]
+
     def submit(self, batch: VirtualBatch) -> None:
         """Run a batch."""
         self._queue.append(batch)

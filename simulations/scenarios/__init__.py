@@ -6,11 +6,13 @@ from collections.abc import Mapping
 from typing import Final
 
 from simulations.scenario import Scenario
+from simulations.scenarios.bulletin import BULLETIN
 from simulations.scenarios.churn import CHURN
 from simulations.scenarios.convergence import CONVERGENCE
 from simulations.scenarios.deaths import GOODBYE, KILLED, PULLED, PULLED_WIFI
 from simulations.scenarios.directory import SCENARIOS as DIRECTORY
 from simulations.scenarios.failover_costs import JOB_COSTS
+from simulations.scenarios.fair_shares import FAIR_SHARES
 from simulations.scenarios.false_deaths import FROZEN, LOSS_5, LOSS_20
 from simulations.scenarios.forming import BUSY, JOIN_STORM, TRAFFIC, WIDE
 from simulations.scenarios.partitions import HALVES, ONE_WAY, SINGLE
@@ -44,6 +46,8 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         TAKEOVER_PEOPLE,
         *SITES,
         *JOB_COSTS,
+        BULLETIN,
+        FAIR_SHARES,
     )
 }
 """Shorter scenarios come first."""

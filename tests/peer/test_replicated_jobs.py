@@ -327,7 +327,7 @@ def test_what_somebody_leads_is_not_abandoned_nor_what_has_ended(run, tmp_path: 
     async def main(engine: JobEngine, kept: ReplicatedJobs) -> None:
         job = Watched(engine, WAITS, str(tmp_path), str(tmp_path / "gate"))
         await until(lambda: list(tmp_path.glob("1 *")), "it is under way")
-        with pytest.raises(PeerError, match="only the owner of one, .* or an admin may cancel it"):
+        with pytest.raises(PeerError, match=r"only the owner of one, .* or an admin may cancel it"):
             engine.services.known_jobs.steer(job.job.id, "cancel", PeerId("stranger"))
         assert await kept.abandon(job.job.id) is False
         assert not kept.replication.core.jobs[job.job.id].cancelled

@@ -18,6 +18,7 @@ from simulations.scenario import Run
 from simulations.scenarios import SCENARIOS
 from simulations.scenarios.directory import SCENARIOS as DIRECTORY
 from simulations.scenarios.failover_costs import JOB_COSTS
+from simulations.scenarios.fair_shares import FAIR_SHARES
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
 
@@ -40,12 +41,13 @@ SHORT = {
     "wide": [Task("wide", 1, 200, 0.0)],
     "nat": [Task("nat", seed, 8, 0.0) for seed in range(3)],
     "nat-jobs": [Task("nat-jobs", seed, 8, 0.0) for seed in range(3)],
+    "bulletin": [Task("bulletin", seed, 8, 60.0) for seed in range(3)],
 }
 """Seeds by scenario; if there are several, the first is played twice."""
 
 
 def test_each_scenario_has_a_short_version():
-    jobs = {each.name for each in (TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, *JOB_COSTS)}
+    jobs = {each.name for each in (TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, *JOB_COSTS, FAIR_SHARES)}
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 

@@ -30,5 +30,7 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
             print(f"{shown(meant.submitter)} is unreachable, and {alone}", file=sys.stderr)
     if as_json:
         print(json.dumps({"cancelled": meant.name, "id": meant.id}))
+    elif meant.state == "scheduled":
+        print(f"{meant.name} is no longer scheduled", file=sys.stderr)
     else:
         print(f"{meant.name} is cancelled; its results so far: meshwit result {meant.id}", file=sys.stderr)

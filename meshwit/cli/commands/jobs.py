@@ -59,14 +59,18 @@ def jobs(
 def job_lines(views: Sequence[JobView], width: int | None = None) -> list[str]:
     """The table: one line of headers, then one line per job; `width` is the number of cells per line."""
     rows = [_cells(one) for one in views]
-    return format_table(HEADERS, rows, right=RIGHT, width=width, droppable=DROPPABLE)
+    headers: Sequence[str] = HEADERS
+    if any(one.owner for one in views):
+        headers = (*HEADERS[:6], "owner", *HEADERS[6:])
+        rows = [(*row[:6], shown(one.owner), *row[6:]) for row, one in zip(rows, views, strict=True)]
+    return format_table(headers, rows, right=RIGHT, width=width, droppable=DROPPABLE)
 
 
 def _cells(job: JobView) -> tuple[str, ...]:
     return (
         one_line(job.id, FILE_CHARS_MAX),
-        shown(job.name),
-        _state(job),
+        one_line(job.title, FILE_CHARS_MAX) or shown(job.name),
+        state_text(job),
         f"{job.done:,}/{job.total:,}" if job.total else "",
         duration_text(job.elapsed_s),
         time.strftime("%Y-%m-%d %H:%M", time.localtime(job.started)),
@@ -83,6 +87,9 @@ def peers_text(peers: dict[str, int], most: int = PEERS_SHOWN) -> str:
     return ", ".join(texts + ([f"{len(ordered) - most} more"] if len(ordered) > most else []))
 
 
-def _state(job: JobView) -> str:
+def state_text(job: JobView) -> str:
+    """A job's state for a table."""
+    if job.state == "running" and job.waiting:
+        return "waiting"
     lacks = job.failed and job.state == "completed"
     return one_line(job.state, 20) + (f", {job.failed:,} {'failed' if job.program else 'skipped'}" if lacks else "")

@@ -8,11 +8,13 @@ from typing import Annotated
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.run_options import parse_ranges
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.frame_jobs import resume_renders
 from meshwit.client.render.frame_making import CUTS
 from meshwit.client.render.scene_rendering import render_scene
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
 
 app = CommandLine()
@@ -43,6 +45,7 @@ def render(
     ignore_missing: Annotated[
         bool, Option("--ignore-missing", help=("Render even if files that the scene uses are missing."))
     ] = False,
+    queue: JobOptions = NO_OPTIONS,
 ) -> None:
     """Render a Blender scene on all devices that have Blender.
 
@@ -58,24 +61,13 @@ def render(
     if cut not in ("", *CUTS):
         raise CommandError(f'frames cannot be split into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
     settings = SceneSettingsValue(scene, camera, percent, samples)
-    repeated = None if again == "all" else _parse_frames(again)
-    wanted = _parse_frames(frames) or repeated or []
+    repeated = None if again == "all" else parse_ranges(again, "frame")
+    wanted = parse_ranges(frames, "frame") or repeated or []
     try:
         render_scene(
             file, settings, frames=wanted, again=repeated, every=every, cut=cut, trust=trust, fast=fast, out=out,
-            unsaved=unsaved, ignore_missing=ignore_missing,
+            unsaved=unsaved, ignore_missing=ignore_missing, queue=queue,
         )  # fmt: skip
     except KeyboardInterrupt:
         console.say("stopped; run the command again to continue")
         raise click.exceptions.Exit(ExitCode.CANCELLED) from None
-
-
-def _parse_frames(text: str) -> list[int]:
-    """Frame numbers of `10-50,80`."""
-    found: dict[int, None] = {}
-    for part in filter(None, text.split(",")):
-        first, dash, last = part.strip().partition("-")
-        if not first.isdecimal() or (dash and not last.isdecimal()) or int(last or first) < int(first):
-            raise CommandError(f'"{text}" is not a valid frame range', "for example, 10-50,80")
-        found |= dict.fromkeys(range(int(first), int(last or first) + 1))
-    return list(found)

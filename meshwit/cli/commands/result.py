@@ -14,7 +14,7 @@ from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.cli.result_options import Only, Out, Quiet, ResultOptions
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.peer.control.views import RUNS
+from meshwit.peer.control.views import UNFINISHED
 
 app = CommandLine()
 
@@ -36,7 +36,7 @@ def result(
         meant = wait_for_leader(client, meant) if wait else meant
         if meant.state in ("interrupted", "held"):
             raise no_leader_error(meant)
-        if meant.state in RUNS and not wait:
+        if meant.state in UNFINISHED and not wait:
             far = f": {meant.done:,} of {meant.total:,} items" if meant.total else ""
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"
             raise CommandError(f"{meant.name} has not ended{far}", hint, ExitCode.FAILED)

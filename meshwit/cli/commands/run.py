@@ -6,6 +6,7 @@ parameter.
 
 from __future__ import annotations
 
+import itertools
 import json
 import signal
 import sys
@@ -13,9 +14,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import click
+import msgspec
 
 from meshwit.bench.cores import usable_cores
-from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
+from meshwit.cli.command_line import JOB_OPTIONS, Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.output.print_diagnostics import show
 from meshwit.cli.output.run_report import print_report
@@ -35,6 +37,7 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 
 if TYPE_CHECKING:
     from meshwit.client.jobs import compiling
@@ -46,6 +49,7 @@ else:  # needed only where no peer runs
     )
 
 app = CommandLine()
+_UNDECIDED = "--option-or-parameter."
 
 EPILOG = """\b
 Parameters of the script:
@@ -55,6 +59,8 @@ Parameters of the script:
   --fast, --fast false    a Bool
   --param.json x          a parameter with the name of an option above, here `json`;
                           everything after a lone -- is a parameter too
+After SCRIPT, --title, --priority, --at, --after and --every set a parameter of that
+name if the job has one; before SCRIPT they are always options.
 `meshwit run SCRIPT --help` lists the parameters of that script.
 
 \b
@@ -76,6 +82,19 @@ class ScriptFirst(DescribedCommand):
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         """The words after the name of the command."""
         return ["SCRIPT", "[OPTIONS]", "[--PARAMETER VALUE]..."]
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Leave queue options after the script undecided: scripts may have parameters of those names."""
+        with_value = {
+            name for each in self.params if isinstance(each, click.Option) and not each.is_flag for name in each.opts
+        }
+        words, is_after_script, is_value = list(args), False, False
+        for index, word in enumerate(itertools.takewhile("--".__ne__, args)):
+            if not is_value and is_after_script and word.startswith("--") and word[2:].partition("=")[0] in JOB_OPTIONS:
+                words[index] = f"{_UNDECIDED}{word[2:]}"
+            is_after_script |= not (is_value or word.startswith("--"))
+            is_value = not is_value and words[index] in with_value
+        return super().parse_args(ctx, words)
 
 
 @app.command(
@@ -122,6 +141,7 @@ def run(
         float | None, Option(metavar="S", min=0.001, help="Time limit for one item, in seconds.")
     ] = None,
     memory_limit: Annotated[str, Option(metavar="SIZE", help="Memory limit for one worker process: 2GiB.")] = "",
+    queue: JobOptions = NO_OPTIONS,
     show_help: Annotated[
         bool, Option("--help", help="Show this help, and the parameters of the script if one is given.")
     ] = False,
@@ -155,6 +175,7 @@ def run(
         keep_s=parse_duration(keep, "--keep"),
         standbys=standbys,
         on_end=on_end,
+        queue=queue,
         typed=frozenset(
             each.opts[0][2:].replace("-", "_")
             for each in context.command.params
@@ -191,24 +212,49 @@ def run_script(options: RunOptions) -> ExitCode:
         with startup_imports():
             compiling.installed_registry()
     try:
-        if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
+        if (
+            not (options.plan or options.detach or options.queue.is_scheduled)
+            and (finished := run_unchecked(source, options)) is not None
+        ):
             _warn_shadowed_parameters(finished[2], options)
             return print_report(*finished, options)
         program = compiling.compiled(source)
         if not (options.as_json or options.quiet):
             show(program.warnings, source)
         job = pick_job(program, options.job)
+        options = _with_queue_options(job, options)
         _warn_shadowed_parameters(job, options)
         if options.plan:
             _print_plan(plan_job(program, job, options), options)
             return ExitCode.COMPLETED
-        if options.detach:
+        if options.detach or (options.queue.is_scheduled and not (options.watch or options.alone)):
             _print_detached(submit_detached(program, job, options), options)
             return ExitCode.COMPLETED
         return print_report(run_job(program, job, options), program, job, options)
     except ScriptError as error:
         _refuse(error, source, options)
         return ExitCode.SCRIPT_ERRORS
+
+
+def _with_queue_options(job: CheckedJob, options: RunOptions) -> RunOptions:
+    """Turn each undecided word into a parameter if the job has one of that name, and otherwise into a queue option."""
+    parameters, queue = {one.name for one in job.parameters}, msgspec.structs.asdict(options.queue)
+    arguments, words = [], iter(options.arguments)
+    for word in words:
+        name, equals, value = word.removeprefix(_UNDECIDED).partition("=")
+        if not word.startswith(_UNDECIDED):
+            arguments.append(word)
+        elif name in parameters:
+            arguments.append(f"--{name}{equals}{value}")
+        else:
+            queue[name] = value if equals else next(words, "")
+            if not queue[name] or (not equals and queue[name].startswith("--")):
+                raise CommandError(f"--{name} needs a value")
+    try:
+        queue["priority"] = int(queue["priority"])
+    except ValueError:
+        raise CommandError(f"--priority: `{queue['priority']}` is not a whole number") from None
+    return options._replace(arguments=tuple(arguments), queue=JobOptions(**queue))
 
 
 def _warn_shadowed_parameters(job: CheckedJob, options: RunOptions) -> None:
@@ -228,7 +274,11 @@ def _print_plan(lines: list[str], options: RunOptions) -> None:
 
 def _print_detached(job: str, options: RunOptions) -> None:
     """Print the id of a detached job: on stdout the id alone."""
-    print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
+    print(
+        json.dumps({"state": "scheduled" if options.queue.is_scheduled else "running", "id": job})
+        if options.as_json
+        else job
+    )
     if not options.quiet:
         print("\n".join(reattach_hints(job, result_flags(options))), file=sys.stderr)
 

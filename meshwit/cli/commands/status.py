@@ -14,6 +14,7 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import duration_text
 from meshwit.cli.peer_to_ask import peer_for_jobs
+from meshwit.model.incidents import waiting_text
 from meshwit.peer.control.api import JobView
 
 app = CommandLine()
@@ -43,7 +44,12 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     started = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(job.started))
     yield "job", f"{job.name} of {job.file}" if job.file else job.name
     yield "id", job.id
+    yield "title", job.title
+    yield "owner", job.owner
+    yield "priority", str(job.priority or "")
     yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
+    yield "queue", waiting_text(job.waiting, job.starts_at)
+    yield "schedule", job.note
     yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""
     if job.failed:
         where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshwit import events
 from meshwit.cli.output.terminal import one_line
 from meshwit.cli.output.watching import Watcher
-from meshwit.model.incidents import JobIncidents, earlier_run_text
+from meshwit.model.incidents import JobIncidents, earlier_run_text, waiting_text
 
 
 class Incidents(JobIncidents):
@@ -13,7 +13,7 @@ class Incidents(JobIncidents):
 
     Args:
         names_left_out: immediately report which peers are excluded from a step, and why.
-        names_earlier_runs: report runs that may write the same files, in time to stop them.
+        names_earlier_runs: report runs that may write the same files, in time to stop them, and why the job waits.
     """
 
     def __init__(self, watching: Watcher, *, names_left_out: bool = False, names_earlier_runs: bool = False) -> None:
@@ -32,5 +32,7 @@ class Incidents(JobIncidents):
                     self.say(f"{one_line(event.activity, 60)} without {one_line(name, 60)}: {one_line(reason, 300)}")
         if self._names_earlier_runs and isinstance(event, events.EarlierRunFound):
             self.say(earlier_run_text(event.job))
+        if self._names_earlier_runs and isinstance(event, events.JobWaiting):
+            self.say(waiting_text(event.reason, event.starts_at))
         self.note(event)
         self._watching(event)

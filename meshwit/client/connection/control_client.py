@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
@@ -31,7 +31,17 @@ from meshwit.peer.control.api import (
     RateView,
 )
 from meshwit.peer.control.runtime_file import RuntimeFile
-from meshwit.peer.control.views import May, PersonChange, PersonView, RoleName, SharedLink, ShareView
+from meshwit.peer.control.views import (
+    May,
+    PersonChange,
+    PersonView,
+    QueueView,
+    RoleName,
+    SharedLink,
+    ShareView,
+    UsageQuery,
+    UsageRow,
+)
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -171,17 +181,32 @@ class ControlClient:
         """Pause a job, by its id: no new task starts."""
         self._post(f"jobs/{quote(job, safe='')}/pause", {}, object, LONG_TIMEOUT_S)
 
-    def resume_job(self, job: str, again: bool | None = None) -> str:
+    def resume_job(self, job: str, again: bool | None = None, items: Iterable[int] | None = None) -> str:
         """Continue a job and return its id. For an interrupted or held job, `again` decides whether items that may have
-        run run again."""
+        run run again. For one that has ended, `items` are those to compute again."""
+        body = {"again": again, "items": None if items is None else list(items)}
 
         def resume() -> str:
             with contextlib.suppress(PeerError):  # a peer of an earlier version
                 asked = msgspec.structs.asdict(current_environment().within(_ENVIRONMENT_BYTES_MAX))
                 self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
-            return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
+            return self._post(f"jobs/{quote(job, safe='')}/resume", body, str, LONG_TIMEOUT_S)
 
         return self.retry_on_restart(resume)
+
+    def queue(self) -> QueueView:
+        """The unfinished jobs in their order, and what each device is running."""
+        return self._get("queue", QueueView, LONG_TIMEOUT_S)
+
+    def edit_job(self, job: str, title: str | None = None, priority: int | None = None) -> JobView:
+        """Change a job's title or priority, by its id."""
+        return self._post(
+            f"jobs/{quote(job, safe='')}/edit", {"title": title, "priority": priority}, JobView, LONG_TIMEOUT_S
+        )
+
+    def usage(self, asked: UsageQuery) -> list[UsageRow]:
+        """Device hours, grouped as requested."""
+        return self._post("usage", msgspec.to_builtins(asked), list[UsageRow], LONG_TIMEOUT_S)
 
     def cancel_job(self, job: str) -> None:
         """Cancel a job, by its id."""

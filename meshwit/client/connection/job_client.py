@@ -106,6 +106,7 @@ class RemoteJob:
         self.last_event = 0
         """The last event's number, from which a new connection resumes."""
         self.outline = accepted.outline
+        self.notice = accepted.notice
         self._connection = connection
         self._codec = codec
         self._on_event = on_event
@@ -253,6 +254,11 @@ def start_job(
         PeerError: the peer refuses.
         PeerLostError: the peer is gone before it answers.
     """
+    if submission.queue.is_scheduled:
+        try:
+            client.people()
+        except OtherVersionError as error:  # it would ignore the time, and start the job now
+            raise PeerError("the peer of this device cannot start a job later", error.hint) from None
     return _accepted(client, submission, codec, on_event, on_not_done)
 
 

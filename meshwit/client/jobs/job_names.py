@@ -37,11 +37,11 @@ def jobs_for(name: str, peer: JobLister) -> tuple[list[JobView], str]:
 def matching_jobs(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView]:
     """The jobs matching a name.
 
-    A full id wins. Next comes the job name: running jobs, else unfinished ones, else the latest. Jobs from device
+    A full id wins. Next comes the name or title: running jobs, else unfinished ones, else the latest. Jobs from device
     `me` take precedence, and those from before its clock was set back count as older. Last comes an id prefix.
     """
     wanted = name.strip().casefold()
-    named = [one for one in jobs if one.name.casefold() == wanted]
+    named = [one for one in jobs if wanted in (one.name.casefold(), one.title.casefold() or None)]
     named = [one for one in named if one.submitter == me] or named
     ways = (
         [one for one in jobs if one.id.casefold() == wanted],

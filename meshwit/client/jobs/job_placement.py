@@ -24,6 +24,7 @@ from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import sanitize
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.system import SYSTEM
 
@@ -102,7 +103,7 @@ def start_on_mesh(
 
 def detach_on_mesh(request: JobRequest) -> str | None:
     """Start a job without following it, and return its id. See `_on_mesh`."""
-    return _on_mesh(request, lambda client, submit, codec: job_submission.leave(client, submit, codec))
+    return _on_mesh(request, lambda client, submit, codec: job_submission.leave(client, submit, codec, request.explain))
 
 
 def plan_on_mesh(request: JobRequest) -> list[str] | None:
@@ -135,6 +136,13 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
         ScriptError: the peer finds errors in the script.
         PeerError: the peer refuses the job, or is gone before it has answered.
     """
+    result = _send_to_peer(request, send)
+    if result is None and request.options.get("queue", NO_OPTIONS).is_scheduled:
+        raise PeerError("only a peer can start a job later", "start it with `meshwit up`, and leave out --here")
+    return result
+
+
+def _send_to_peer(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
     if request.here or in_task():
         return None
     client = (control_client.first_peer() if first_running() else None) or ensure_peer(request.explain)
@@ -292,11 +300,19 @@ def python_request(
 ) -> JobRequest:
     """Build a request from Python arguments. Raises ParameterError.
 
-    `keep_s`, `standbys` and `here` are options, unless the job has parameters of those names.
+    `keep_s`, `standbys`, `here` and the fields of `JobOptions` are options, unless the job has such parameters.
     """
     checked = parameters.named_job(program, job)
-    names = {"keep_s", "standbys", *["here"] * may_run_here} - {each.name for each in checked.parameters}
+    names = {"keep_s", "standbys", *JobOptions.__struct_fields__, *["here"] * may_run_here} - {
+        each.name for each in checked.parameters
+    }
     named = dict(params)
     options = {name: named.pop(name) for name in names & params.keys()}
+    if queue := {name: options.pop(name) for name in JobOptions.__struct_fields__ if name in options}:
+        queue["after"] = getattr(queue.get("after"), "id", queue.get("after", ""))
+        try:
+            options["queue"] = msgspec.convert(msgspec.to_builtins(queue), JobOptions)
+        except (msgspec.ValidationError, TypeError) as error:
+            raise parameters.ParameterError(f"invalid job option: {error}") from None
     here = bool(options.pop("here", False))
     return JobRequest(program, checked, args, named, {"roots": [Path.cwd()], **options}, here)

@@ -51,12 +51,16 @@ def submission(program: Program, job: str, arguments: Sequence[object], codec: C
 def start(client: ControlClient, asked: Submit, codec: Codec, onlooker: Onlooker) -> WatchedJob:
     """Submit the job to that peer and follow it wherever it goes. Raises what `start_job` raises."""
     started = job_client.start_job(client, asked, codec, onlooker.on_event, onlooker.on_not_done)
+    if started.notice:
+        onlooker.say(started.notice)
     return _followed(started, asked, codec, onlooker)
 
 
-def leave(client: ControlClient, asked: Submit, codec: Codec) -> str:
+def leave(client: ControlClient, asked: Submit, codec: Codec, say: Callable[[str], None] = lambda _: None) -> str:
     """Submit the job to that peer without following it, and return its id. Raises what `start_job` raises."""
     with job_client.start_job(client, asked, codec) as started:
+        if started.notice:
+            say(started.notice)
         return started.id
 
 

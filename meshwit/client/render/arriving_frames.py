@@ -8,11 +8,13 @@ from typing import Any, Final
 
 from meshwit import events
 from meshwit.blob import Blob
+from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.mesh import MeshJob, running_peer
 from meshwit.client.render.frame_making import Calls, Work
 from meshwit.client.task_errors import TaskError
 from meshwit.lang.control import Failure
+from meshwit.model.incidents import waiting_text
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.frame_files import ARCHIVE, unbundle_files
@@ -30,6 +32,8 @@ def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
         if isinstance(event, events.FilesMade):
             for file in event.files:
                 yield from frames.made(file)
+        elif isinstance(event, events.JobWaiting):
+            console.say(waiting_text(event.reason, event.starts_at))
         elif isinstance(event, events.ItemFailed) and not event.retried:
             yield from frames.failed(event.failure)
     outcome = job.result()

@@ -24,6 +24,8 @@ from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.arriving_frames import arriving_frames
 from meshwit.client.render.awaited_frames import FOLDER
 from meshwit.client.render.frame_making import Calls, FrameDeliveryError, RenderRun, Work
+from meshwit.model.display_text import one_line
+from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
 from meshwit.model.parameters import named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
@@ -88,7 +90,7 @@ class PendingRenderJob(msgspec.Struct, frozen=True):
     files: list[tuple[str, int, str]]
 
 
-def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Calls:
+def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int], queue: JobOptions = NO_OPTIONS) -> Calls:
     """Render frames as a mesh job, cancelling it if interrupted. Raises CommandError."""
     script, files, frames, more = SCRIPT, stored.files, list[Any](numbers), list[Any]()
     if work.cut:
@@ -100,7 +102,8 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
     program = session.compile(script, Path(work.blend).name)
     checked = named_job(program, None)
     given = [stored.scene, files, frames, work.settings, work.requires, *more]
-    job = submit_request(JobRequest(program, checked, given, options={"keep_s": KEEP_S}))
+    queue = msgspec.structs.replace(queue, title=queue.title or one_line(Path(work.blend).name, TITLE_CHARS_MAX))
+    job = submit_request(JobRequest(program, checked, given, options={"keep_s": KEEP_S, "queue": queue}))
     refs = [(each.hash, each.size, each.media_type) for each in (stored.scene, *stored.files)]
     kept = home_folder() / FOLDER / f"{job.id}.json"
     lock = None

@@ -13,6 +13,7 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.render.frame_jobs import frames_of_job
 from meshwit.client.render.frame_making import RenderRun, Work
 from meshwit.client.render.scene_finding import find_scene
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.plugins.blender.scene_archive import SHOWN_MAX
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
@@ -32,6 +33,7 @@ def render_scene(
     out: Path | None = None,
     unsaved: Path | None = None,
     ignore_missing: bool = False,
+    queue: JobOptions = NO_OPTIONS,
 ) -> None:
     """Render a scene and save its frames. The arguments are the options of `meshwit render`. Raises CommandError.
 
@@ -41,6 +43,8 @@ def render_scene(
     """
     try:
         with Executor() as executor:
+            if executor.here and queue.is_scheduled:
+                raise CommandError("only a peer can start a render later", "start it: meshwit up --background")
             found = find_scene(
                 executor, file, settings.scene, settings.camera, frames, ignore_missing=ignore_missing, unsaved=unsaved
             )
@@ -61,7 +65,7 @@ def render_scene(
                 found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
                 f"mine and ({needed})" if runs_scripts else needed, again, every, cut, len(devices),
             )  # fmt: skip
-            make = None if executor.here else partial(frames_of_job, work)
+            make = None if executor.here else partial(frames_of_job, work, queue=queue)
             by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
             RenderRun(executor, work, partial(found.store, by_frame), make).run()
     except PeerError as reason:

@@ -93,6 +93,10 @@ class Board:
         for by_author in self._records.get(kind, {}).values():
             yield from by_author.values()
 
+    def has(self, topic: str) -> bool:
+        """True if anyone has written under a topic."""
+        return bool(self._under(topic))
+
     def read(self, topic: str, form: type[T]) -> dict[PeerId, T]:
         """Each author's value under a topic, the latest last; malformed ones are left out."""
         records = sorted(self._under(topic).values(), key=lambda each: (each.version, each.owner))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.views import (
     Finding,
     InviteKind,
@@ -174,6 +175,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
         keep_s: seconds for which the outcome is kept after the end.
         standbys: number of standbys, which can take the job over.
         unchecked: see `job_messages.Submit`, as for `surroundings`.
+        guest: name of the guest without a device who owns the job; empty for the owner of this device.
     """
 
     text: str
@@ -187,6 +189,8 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     standbys: int = 2
     unchecked: bool = False
     surroundings: CallerEnvironment | None = None
+    queue: JobOptions = NO_OPTIONS
+    guest: str = ""
 
 
 class JobRun(Protocol):
@@ -208,6 +212,10 @@ class JobRun(Protocol):
     @property
     def outline(self) -> JobOutline | None:
         """The outline of the job, if it was submitted unchecked."""
+
+    @property
+    def notice(self) -> str:
+        """For a job that was just scheduled: when it starts, and whether this device must be on."""
 
     async def pause(self) -> None:
         """Start no new tasks."""
@@ -337,7 +345,7 @@ class JobsApi(Protocol):
             job: the full id.
             again: the decision about items that must not run twice and may have run: true runs them again, false counts
                 them as failed. None leaves it open: a held job stays held.
-            items: of a completed job: which of the skipped items run again; None for all.
+            items: of a job that has ended: the items that run again; None for all skipped ones.
         """
 
     async def abandon(self, job: str) -> bool:

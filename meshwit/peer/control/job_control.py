@@ -12,7 +12,7 @@ from meshwit.peer.control.job_views import CheckedScript, TypedJob, TypedScript
 
 LED: Final = ("running", "paused")
 """States of a job that has a leader."""
-UNLED: Final = ("interrupted", "held")
+UNLED: Final = ("interrupted", "held", "scheduled")
 
 
 async def pause_job(jobs: JobsApi, job: str) -> None:

@@ -170,7 +170,7 @@ ToPeer: TypeAlias = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStrea
 class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     """The job is led. For a stream, `slots` is the number of its tasks that may run at the same time. `script` answers
     `Attach`, `outline` an unchecked `Submit`. `takes_blobs`: large buffers of pickled calls may be blobs.
-    `bytes_max`: for the items of a stream without an outcome. `device`: see `StreamRun`."""
+    `bytes_max`: for the items of a stream without an outcome. `device`: see `StreamRun`. `notice`: see `JobRun`."""
 
     job_id: str
     slots: int = 0
@@ -179,6 +179,7 @@ class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     outline: JobOutline | None = None
     bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
     device: str = ""
+    notice: str = ""
 
 
 class NotDone(msgspec.Struct, frozen=True, tag="not_done"):

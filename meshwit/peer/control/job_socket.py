@@ -223,7 +223,12 @@ class JobSocket:
         keep_s = min(max(0.0, asked.keep_s), KEEP_MAX_S)
         standbys = min(max(0, asked.standbys), STANDBYS_MAX)
         return msgspec.structs.replace(
-            submission, keep_s=keep_s, standbys=standbys, unchecked=asked.unchecked, surroundings=asked.surroundings
+            submission,
+            keep_s=keep_s,
+            standbys=standbys,
+            unchecked=asked.unchecked,
+            surroundings=asked.surroundings,
+            queue=asked.queue,
         )
 
     @contextlib.asynccontextmanager
@@ -260,7 +265,7 @@ class JobSocket:
                     await asyncio.sleep(0)
                     turn_ends = time.monotonic() + TURN_S
 
-        accepted = Accepted(report.job.id, script=report.script, outline=report.job.outline)
+        accepted = Accepted(report.job.id, script=report.script, outline=report.job.outline, notice=report.job.notice)
         await tell(encode(accepted))
         ending = asyncio.create_task(report.job.outcome())
         ending.add_done_callback(lambda _: report.outbox.end())

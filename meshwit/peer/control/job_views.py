@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_script import JobScript
 
@@ -25,6 +26,7 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
         parameters: by name; the others keep their defaults.
         folder: an absolute path; activities may read and write there. Empty for none.
         files: parameters may name files of this device.
+        queue, guest: see `Submission`.
     """
 
     text: str
@@ -33,6 +35,8 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
     parameters: dict[str, str] = {}
     folder: str = ""
     files: bool = True
+    queue: JobOptions = NO_OPTIONS
+    guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
 class ParameterView(msgspec.Struct, frozen=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeAlias
 
 from starlette.requests import Request
@@ -11,19 +11,21 @@ from starlette.responses import Response
 
 from meshwit.peer.control.api import JobsApi, PeerApi
 from meshwit.peer.control.openapi import DescribedRoute
-from meshwit.peer.control.views import UNFINISHED, JobView, PeerView
+from meshwit.peer.control.views import UNFINISHED, JobView, PeerView, UsageQuery, UsageRow
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+ReadUsage: TypeAlias = Callable[[UsageQuery], Awaitable[list[UsageRow]]]
 Sample: TypeAlias = tuple[dict[str, str], float | None]
 """Labels and a value; None if it is unknown."""
 
 
-def metrics_route(api: PeerApi, jobs: JobsApi | None) -> DescribedRoute:
+def metrics_route(api: PeerApi, jobs: JobsApi | None, usage: ReadUsage | None = None) -> DescribedRoute:
     """The route that Prometheus reads."""
 
     async def metrics() -> str:
         """Mesh and job metrics in the Prometheus text format."""
-        return metrics_text(api.peers(), await jobs.jobs() if jobs is not None else [])
+        used = await usage(UsageQuery()) if usage is not None else []
+        return metrics_text(api.peers(), await jobs.jobs() if jobs is not None else [], used)
 
     async def endpoint(request: Request) -> Response:
         headers = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
@@ -34,9 +36,9 @@ def metrics_route(api: PeerApi, jobs: JobsApi | None) -> DescribedRoute:
     return route
 
 
-def metrics_text(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> str:
+def metrics_text(peers: Sequence[PeerView], jobs: Sequence[JobView], usage: Sequence[UsageRow] = ()) -> str:
     """All metrics known to this peer, labelled by device name, or by job id and name."""
-    return "".join(f"{line}\n" for line in _lines(peers, jobs))
+    return "".join(f"{line}\n" for line in (*_lines(peers, jobs), *_people_lines(jobs, usage)))
 
 
 def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
@@ -59,6 +61,19 @@ def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
     yield from _gauge("job_items_done", "Finished items.", [(of, job.done) for of, job in running])
     yield from _gauge("job_items_failed", "Items without a result.", [(of, job.failed) for of, job in running])
     yield from _gauge("job_remaining_seconds", "Estimate.", [(of, job.remaining_s) for of, job in running])
+
+
+def _people_lines(jobs: Sequence[JobView], usage: Sequence[UsageRow]) -> Iterator[str]:
+    owned = [({"job_id": job.id, "person": job.owner}, job) for job in jobs if job.owner and job.state in UNFINISHED]
+    yield from _gauge("job_slots", "Running tasks.", [(of, job.slots) for of, job in owned])
+    yield from _gauge("job_waiting", "1 if it waits.", [(of, int(bool(job.waiting))) for of, job in owned])
+    rows = [({"person": row.person, "person_id": row.person_id}, row) for row in usage]
+    yield from _gauge(
+        "usage_device_seconds", "Time of whole devices.", [(of, 3600 * row.device_hours) for of, row in rows]
+    )
+    yield from _gauge(
+        "usage_weighted_seconds", "Weighted by score.", [(of, 3600 * row.weighted_hours) for of, row in rows]
+    )
 
 
 def _gauge(name: str, help: str, samples: Iterable[Sample]) -> Iterator[str]:

@@ -34,7 +34,7 @@ from meshwit.peer.control.job_results import job_results, job_script, job_timeli
 from meshwit.peer.control.job_socket import JobSocket
 from meshwit.peer.control.job_views import TypedJob, TypedScript
 from meshwit.peer.control.json_routes import NoRoute, get_route, job_get_route, job_route, no_route, post_route
-from meshwit.peer.control.metrics import metrics_route
+from meshwit.peer.control.metrics import ReadUsage, metrics_route
 from meshwit.peer.control.openapi import DescribedRoute, description_route
 from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.views import RoleName
@@ -118,6 +118,7 @@ class ControlServer:
         jobs: the jobs of the peer; None if it offers none.
         for_command: see `RuntimeFile`.
         routes: further routes to serve.
+        usage: supplies the usage in the metrics.
     """
 
     def __init__(
@@ -129,7 +130,9 @@ class ControlServer:
         *,
         for_command: bool = False,
         routes: Sequence[BaseRoute] = (),
+        usage: ReadUsage | None = None,
     ) -> None:
+        self._usage = usage
         self._routes = routes
         self._for_command = for_command
         self.api = api
@@ -243,7 +246,7 @@ class ControlServer:
             post_route("need", _Need, PeerApi.need, lambda asked: api.need(asked.activities)),
             self._events("events", PeerApi.subscribe, mesh_events),
         ]
-        routes += [metrics_route(api, self.jobs), *page_routes(access, shared), *self._routes]
+        routes += [metrics_route(api, self.jobs, self._usage), *page_routes(access, shared), *self._routes]
         jobs = self.jobs
         if jobs is not None:
             ends = self.ends = JobNotifier(jobs, self.folder)

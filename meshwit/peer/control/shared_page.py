@@ -38,7 +38,7 @@ _OWNERS: Final = re.compile(
 )
 _READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/timeline)")
 _STARTING: Final = re.compile(r"/v1/(?:plan|start)")
-_CONTROL_ACTIONS: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel)")
+_CONTROL_ACTIONS: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel|edit)")
 _REFUSALS: Final = {
     "look": "this link is view-only",
     "steer": "this link controls only the jobs that were started with it",
@@ -259,7 +259,7 @@ class SharedJobs:
         except (ValueError, RecursionError):
             await send_error(send, RequestRefused(400, "the body is not valid JSON"))
             return
-        body = msgspec.json.encode(asked | {"folder": "", "files": False})
+        body = msgspec.json.encode(asked | {"folder": "", "files": False, "guest": share.name})
         starts = scope["path"].endswith("start")
         await self._app(scope, _with_body(body), self._noting(share, send) if starts else send)
 

@@ -5,6 +5,7 @@ New fields have defaults and unknown ones are ignored, so an older CLI works wit
 
 from __future__ import annotations
 
+import datetime
 import re
 from typing import Final, Literal
 
@@ -14,13 +15,15 @@ from meshwit.bench.sizes import rough_size
 
 InviteKind = Literal["code", "token"]
 RoleName = Literal["admin", "member", "guest", "viewer"]
+UsageField = Literal["person", "job", "day", "device"]
 May = Literal["look", "steer", "all"]
 """A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
 REPLY_PREFIX: Final = "meshwit-reply-"
 """The start of a reply code, which `approve` takes in place of a name."""
 RUNS: Final = ("running", "paused")
-UNFINISHED: Final = (*RUNS, "interrupted", "held")
+SCHEDULED: Final = "scheduled"
+UNFINISHED: Final = (*RUNS, "interrupted", "held", SCHEDULED)
 OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
 
 
@@ -323,7 +326,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         name: name of the job in its script, `file`.
         state: `running`, `paused`, `completed`, `failed` or `cancelled`; `interrupted` if it is unfinished and has no
-            leader; `held` if it has stopped with a question.
+            leader; `held` if it has stopped with a question; `scheduled` if it starts later.
         started: seconds since 1970; `elapsed_s` counts from then until now, or until the end.
         done: finished items of the present Grid step, of `total`; of a job that has ended, of all its steps.
         leader: name of the peer that leads it, or led it last.
@@ -380,6 +383,54 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     waiting: str = ""
     starts_at: float | None = None
     note: str = ""
+
+
+class JobEdit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A job's new title and priority; None keeps one."""
+
+    title: str | None = None
+    priority: int | None = None
+
+
+class DeviceWork(msgspec.Struct, frozen=True):
+    """A device's running tasks, by job id."""
+
+    id: str
+    name: str
+    tasks: dict[str, int]
+
+
+class QueueView(msgspec.Struct, frozen=True):
+    """The unfinished jobs, by owner and in the order in which they run, and the devices' work."""
+
+    jobs: list[JobView] = []
+    devices: list[DeviceWork] = []
+
+
+class UsageQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The fields to group usage by, and the first and last day to include."""
+
+    by: tuple[UsageField, ...] = ("person",)
+    since: datetime.date | None = None
+    until: datetime.date | None = None
+
+
+class UsageRow(msgspec.Struct, frozen=True):
+    """The usage of one group; the fields that it is not grouped by are empty.
+
+    Attributes:
+        device_hours: one is an hour of all cores of a device.
+        weighted_hours: the same, multiplied by each device's score over 100.
+    """
+
+    device_hours: float
+    weighted_hours: float
+    person: str = ""
+    person_id: str = ""
+    job: str = ""
+    title: str = ""
+    day: str = ""
+    device: str = ""
 
 
 def begins_name(name: str, start: str) -> bool:

@@ -31,9 +31,9 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, Outcome
-from meshwit.peer.control.api import JobView, PeerError, Submission
+from meshwit.peer.control.api import JobRun, JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
-from meshwit.peer.control.job_outline import outline_of
+from meshwit.peer.control.job_outline import JobOutline, outline_of
 from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.control.runtime_file import home_folder
@@ -54,7 +54,6 @@ from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
-from meshwit.peer.remote_jobs.followed_job import FollowedJob
 from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.replication.store.job_store import StoreError
@@ -151,8 +150,12 @@ class JobRequests:
 
     # --- the owner ---------------------------------------------------------------------------------------------
 
-    async def submit(self, asked: Submission, on_event: Callable[[JobEvent], None]) -> FollowedJob:
+    async def submit(self, asked: Submission, on_event: Callable[[JobEvent], None]) -> JobRun:
         """Lead a new job, and follow it. Raises PeerError."""
+        try:
+            asked.queue.check()
+        except ValueError as error:
+            raise PeerError(str(error)) from None
         program = await self._compiled(asked)
         name = asked.job or next(iter(program.jobs))
         if name not in program.jobs:
@@ -165,16 +168,24 @@ class JobRequests:
         outline = await asyncio.to_thread(outline_of, program, name) if asked.unchecked else None
         self._check_takes_work()
         self.engine.mesh.need_rates(activities_used(program, name))
+        if asked.queue.is_scheduled:
+            bound = msgspec.structs.replace(asked, job=name, arguments=arguments)
+            return await self._schedule(bound, program, on_event, outline)
         job = self.engine.start(
             program, name, arguments, on_event,
             roots=asked.roots, time_limit_s=asked.time_limit_s, memory_max_bytes=asked.memory_max_bytes,
-            safety=Safety(asked.keep_s, asked.standbys),
+            safety=Safety(asked.keep_s, asked.standbys), queue=asked.queue, guest=asked.guest,
         )  # fmt: skip
         if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
             self.set_environment(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
         followed.outline = outline
         return followed
+
+    async def _schedule(
+        self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None], outline: JobOutline | None
+    ) -> JobRun:
+        raise PeerError("only a peer in a mesh can start a job later")
 
     def open_stream(
         self, asked: OpenStream, on_outcomes: OnOutcomes, on_event: Callable[[StreamEvent], None]
@@ -266,7 +277,7 @@ class JobRequests:
         remote = await self._remote_jobs.jobs(like)
         return await self.known_jobs.listed(like, [view for _, view in remote])
 
-    async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
+    async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> JobRun:
         """Follow a job of the mesh."""
         await asyncio.to_thread(self.engine.blobs.secure)
         ended = await self._ended_here(job)

@@ -1,4 +1,4 @@
-"""Resumes stored jobs that no peer leads: interrupted, held, failed, or completed without some items. Shell."""
+"""Resumes stored jobs that no peer leads: interrupted, held, failed, cancelled or completed. Shell."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class JobResumer:
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
         """Resume a job. `again` reruns run-once work that may have run; False fails it. For a completed job, reruns
-        the skipped `items`, or all. Raises PeerError."""
+        these `items`, or all skipped ones. Raises PeerError."""
         kept = PackedWork()
 
         async def plan() -> ResumePlan:
@@ -89,7 +89,7 @@ class JobResumer:
     async def outdated(self, taken: TakenOverJob, program: ir.Program) -> list[Diagnostic]:
         """Warnings of files that have changed since an interrupted job of this device read them."""
         spec, folder = taken.spec, next(iter(taken.roots), "")
-        if spec.submitter != self._replication.me or not await asyncio.to_thread(_has_files, program, spec.name):
+        if spec.submitter != self._replication.me or not await asyncio.to_thread(has_files, program, spec.name):
             return []
         try:
             return await self._scripts.run(_outdated, spec, taken.arguments, taken.replay, folder)
@@ -99,7 +99,7 @@ class JobResumer:
 
     async def _plan(self, job: str, items: Collection[int] | None) -> tuple[ResumePlan, PackedWork]:
         spec, buffers, replay = await self._replication.replay(job)
-        if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
+        if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED, JobState.CANCELLED):
             raise LookupError("it has ended")
         folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
         is_submitter = spec.submitter == self._replication.me
@@ -116,13 +116,13 @@ def _plan(
         runtime.codec,
         spec.id,
     )
-    if not is_submitter and _has_files(program, spec.name):
+    if not is_submitter and has_files(program, spec.name):
         raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
     plan = plan_resume(
         lambda: Retracer(program, spec.name, codec.decode(spec.arguments.header, buffers)),
         replay.decode(codec).journal,
         _files(folder, spec, replay.end.ended_at),
-        has_failed=replay.end.state is JobState.FAILED,
+        has_failed=replay.end.state is not JobState.COMPLETED,
         items=items,
     )
     kept = plan.kept
@@ -144,7 +144,8 @@ def _outdated(
     return [] if script.is_stopped else warnings
 
 
-def _has_files(program: ir.Program, job: str) -> bool:
+def has_files(program: ir.Program, job: str) -> bool:
+    """True if a job may use files of the device where it was submitted."""
     used = names_used(program, job)
     return any(each.local and each.name in used for each in program.offer.activities.values())
 

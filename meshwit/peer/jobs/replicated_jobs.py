@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,7 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.offer import reads_table
 from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs import recovered_values
@@ -101,6 +102,7 @@ class ReplicatedJobs:
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._jobs: dict[str, RunningJob] = {}
+        self._releases: deque[asyncio.TimerHandle] = deque()
         self._restarts: Counter[str] = Counter()
         self._prepared: dict[str, ir.Program | ScriptError] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -119,6 +121,8 @@ class ReplicatedJobs:
                 self._leader_service.perform(running, running.leader.tick(self._loop.time()))
             await asyncio.sleep(SETTLE_S)
         await self.replication.close()
+        for timer in self._releases:
+            timer.cancel()
         for running in list(self._jobs.values()):
             self._leader_service.step_down(running)
 
@@ -135,8 +139,18 @@ class ReplicatedJobs:
         time_limit_s: float | None = None,
         memory_max_bytes: int | None = None,
         safety: Safety = Safety(),  # noqa: B008 - frozen
+        queue: JobOptions = NO_OPTIONS,
+        guest: str = "",
     ) -> RunningJob:
         """Lead a new job that outlives this peer. Raises CodecError if its arguments cannot be encoded."""
+        spec, buffers = self.specify(program, job, arguments, time_limit_s, memory_max_bytes, safety, queue, guest)
+        return self.begin(spec, program, arguments, buffers, on_event, roots)
+
+    def specify(
+        self, program: ir.Program, job: str, arguments: Sequence[Any], time_limit_s: float | None,
+        memory_max_bytes: int | None, safety: Safety, queue: JobOptions, guest: str,
+    ) -> tuple[JobSpec, Sequence[Buffer]]:  # fmt: skip
+        """The specification of a new job, and the buffers of its arguments. Raises CodecError."""
         content, buffers = content_of(self._codec, list(arguments))
         names = names_used(program, job)
         file_tasks = all(each.takes_files for each in self._leader_service.workers.values())
@@ -161,8 +175,11 @@ class ReplicatedJobs:
             | {"meshwit": meshwit.__version__}
             | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {}),
             file_tasks=file_tasks,
+            title=queue.title,
+            priority=queue.priority,
+            guest=guest,
         )
-        return self.begin(spec, program, arguments, buffers, on_event, roots)
+        return spec, buffers
 
     def begin(
         self,
@@ -177,7 +194,13 @@ class ReplicatedJobs:
         program = program.with_file_tasks(spec.file_tasks)
         defaults = self._defaults(spec.time_limit_s, spec.memory_max_bytes)
         leader = self._leader_service.leader_of(
-            program, spec.name, arguments, defaults, host=self._scripts, replicated_id=spec.id
+            program,
+            spec.name,
+            arguments,
+            defaults,
+            host=self._scripts,
+            replicated_id=spec.id,
+            files_at="" if spec.submitter == self._me else spec.submitter_name,
         )
         running = self._add_job(
             spec, leader, roots, self.replication.begin(spec, buffers, [str(root) for root in roots])
@@ -399,9 +422,10 @@ class ReplicatedJobs:
     def replicated(self, job: str) -> None:
         """Release a job that has ended: disk and standbys have all of it."""
         self._on_end(job)
-        self._loop.call_later(RELEASE_S, self._release, job)
+        self._releases.append(self._loop.call_later(RELEASE_S, self._release, job))
 
     def _release(self, job: str) -> None:
+        self._releases.popleft()
         for running in self._leader_service.ended:
             if running.id == job and isinstance(running.leader, ScriptLeader):
                 running.released = True

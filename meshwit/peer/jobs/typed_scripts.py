@@ -67,6 +67,6 @@ def submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
     # With its folder in the name, a script can be started again as it was.
     return Submission(
         text=asked.text, filename=str(folder / asked.filename) if asked.folder else asked.filename,
-        job=job.name, arguments=arguments,
+        job=job.name, arguments=arguments, queue=asked.queue, guest=asked.guest,
         roots=(folder,) if asked.folder else (),
     )  # fmt: skip

@@ -242,8 +242,8 @@ class LeaderService:
             new_id(), leader, None, roots,
             name=leader.program.filename, on_outcomes=on_outcomes, calling=calling,
         )  # fmt: skip
-        title = calling.name if calling is not None else ""
-        running.ticket = JobTicket(self.me, title=title, interactive=True)
+        name = calling.name if calling is not None else running.name
+        running.ticket = JobTicket(self.me, interactive=True, name=name)
         self.jobs.append(running)
         self.perform(running, leader.start(self._loop.time()))
         return running

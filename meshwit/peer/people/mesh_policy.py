@@ -127,6 +127,8 @@ class MeshPolicy(JobPolicy):
 
     def current(self, job: str, ticket: JobTicket) -> JobTicket:
         """See `JobPolicy`."""
+        if not self._board.has(f"job:{job}"):
+            return ticket
         changed = self.amendment(job, ticket)
         if changed.title is not None:
             ticket = msgspec.structs.replace(ticket, title=changed.title)

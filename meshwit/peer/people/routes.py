@@ -5,19 +5,24 @@ from __future__ import annotations
 import msgspec
 from starlette.routing import BaseRoute
 
-from meshwit.peer.control.json_routes import get_route, post_route
-from meshwit.peer.control.views import PersonChange
+from meshwit.peer.control.json_routes import get_route, job_route, post_route
+from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
 from meshwit.peer.people.people_service import PeopleService
+from meshwit.peer.queue.queued_jobs import QueuedJobs
+from meshwit.peer.queue.work_monitor import WorkMonitor
 
 
 class _Person(msgspec.Struct):
     name: str
 
 
-def people_routes(people: PeopleService) -> list[BaseRoute]:
+def people_routes(people: PeopleService, jobs: QueuedJobs) -> list[BaseRoute]:
     """The routes that only a peer in a mesh has."""
     return [
         get_route("people", PeopleService.people, people.people),
         post_route("people/set", PersonChange, PeopleService.change, people.change),
         post_route("people/remove", _Person, PeopleService.remove, lambda asked: people.remove(asked.name)),
+        get_route("queue", QueuedJobs.queue, jobs.queue),
+        job_route("edit", JobEdit, QueuedJobs.edit, jobs.edit),
+        post_route("usage", UsageQuery, WorkMonitor.usage, jobs.monitor.usage),
     ]

@@ -52,6 +52,7 @@ class FollowedJob:
     """
 
     outline: JobOutline | None = None
+    notice = ""
 
     def __init__(
         self,

@@ -127,9 +127,13 @@ class DecisionRecord(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class PauseRecord(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """The job was paused or resumed. A new leader of a paused job does not start its tasks."""
+    """The job was paused or resumed. A new leader of a paused job does not start its tasks.
+
+    `reopens` marks the resumption of a job that had ended, which overrides all earlier cancellations.
+    """
 
     paused: bool
+    reopens: bool = False
 
 
 class EndRecord(msgspec.Struct, frozen=True, array_like=True, tag=8):
@@ -210,7 +214,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def ticket(self) -> JobTicket:
         """The job's place in the queue, as submitted."""
-        return JobTicket(self.submitter, self.started_at, self.title, self.priority, self.guest)
+        return JobTicket(self.submitter, self.started_at, self.title, self.priority, self.guest, name=self.name)
 
     @property
     def listed(self) -> JobSpec:

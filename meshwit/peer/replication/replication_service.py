@@ -237,7 +237,8 @@ class ReplicationService:
             raise LookupError("it has ended on another device, and its last records are not here: is this disk full?")
         decided: list[DecisionRecord] = []
         basis: Versions | None = None
-        if tracked is not None and tracked.is_over:
+        reopens = tracked is not None and tracked.is_over
+        if tracked is not None and reopens:
             if plan is None or tracked.state is FailoverState.CLOSING:
                 raise LookupError("it has ended")
             reopening = await self.stored_jobs.reopening(job, await plan())
@@ -256,7 +257,7 @@ class ReplicationService:
         if basis is not None:
             self._bases[job] = basis
         self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))
-        self._recorder.add(job, [PauseRecord(False), *decided])  # a person who resumes a paused job wants it to run
+        self._recorder.add(job, [PauseRecord(False, reopens), *decided])  # resuming also ends a pause
         return True
 
     async def gather(self, job: str) -> None:

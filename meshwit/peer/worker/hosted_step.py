@@ -54,13 +54,13 @@ class RunningBatch:
         wanted: False if a new leader adopted the step without this batch.
     """
 
-    __slots__ = ("begun", "gpus", "items", "number", "settled", "wanted")
+    __slots__ = ("begun", "gpus", "is_recalled", "items", "number", "settled", "wanted")
 
     def __init__(self, number: int, items: Sequence[int], gpus: tuple[str, ...] = ()) -> None:
         self.gpus = gpus
         self.number = number
         self.items = items
-        self.begun = False
+        self.begun = self.is_recalled = False
         self.settled: set[int] = set()
         self.wanted = True
 
@@ -75,7 +75,10 @@ class HostedStep:
     Attributes:
         number: of the step at this peer and in its pool.
         before: earlier numbers in the pool, as long as batches from then may run.
-        granted: slots that it may use; -1 before the first grant.
+        granted: slots that its leader may fill; -1 before the first grant.
+        allowed: tasks that it may run now; fewer than `granted` if it `is_satisfied` (see `slot_grants`).
+        filled_at: when it last had a batch for each granted slot.
+        person, rank: whose share it uses, and its place among that person's steps, from 0.
         queue: batches that the pool has not got, in order.
         running: batches in the pool, by their number there.
         active_at: time of its last batch here.
@@ -92,19 +95,25 @@ class HostedStep:
 
     __slots__ = (
         "active_at",
+        "allowed",
         "before",
         "capacity",
         "exclusive",
+        "filled_at",
         "granted",
         "is_counted",
         "is_privileged",
+        "is_satisfied",
         "leader",
         "missing",
         "number",
         "opened",
         "opening",
         "orphaned_at",
+        "person",
         "queue",
+        "rank",
+        "returns_files",
         "running",
         "runs_code",
         "scarce",
@@ -129,10 +138,18 @@ class HostedStep:
         self.scarce = opened.resources.kinds
         self.is_counted |= bool(self.scarce)
         self.granted = -1
-        self.active_at = now
+        self.allowed = self.rank = 0
+        self.person = ""
+        self.is_satisfied = self.returns_files = False
+        self.active_at = self.filled_at = now
         self.orphaned_at: float | None = None
         self.opening = opening
         self.sent = 0
+
+    def note_demand(self, now: float) -> None:
+        """Update `filled_at`."""
+        if len(self.queue) + len(self.running) >= self.granted:
+            self.filled_at = now
 
     @property
     def slots_max(self) -> int:

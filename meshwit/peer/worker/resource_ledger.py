@@ -32,14 +32,14 @@ class ResourceLedger:
     def admitted(self, ready: list[HostedStep]) -> list[HostedStep]:
         """Those steps whose next batch may start.
 
-        Each resource goes by priority and then to the batch that has waited longest, so small tasks cannot starve a
+        Each resource goes by rank and then to the batch that has waited longest, so small tasks cannot starve a
         large one.
         """
         competing = [step for step in ready if step.scarce]
         if not competing:
             return ready
         blocked, reserved = [], set[str]()
-        for step in sorted(competing, key=lambda each: (-each.opened.priority, each.queue[0].number)):
+        for step in sorted(competing, key=lambda each: (each.rank, each.queue[0].number)):
             if step.scarce & reserved or not self._fits(step.opened.resources):
                 blocked.append(step)
             reserved |= step.scarce

@@ -1,30 +1,35 @@
 """Decide how many slots each step may use, and notify leaders of changes. Core.
 
-`slot_shares` divides the slots; this module decides which steps take part. A step without recent batches reserves no
-slots, and a step suspended by the owner gets none.
+`slot_shares` divides the slots; this module decides which steps take part, and ranks those of one person: by the job's
+priority, then the step's, then the oldest job. A step without recent batches reserves no slots, and a step suspended
+by the owner gets none.
+
+A step's leader knows its **grant**, and sends batches for that many slots. While jobs compete, a step that leaves part
+of its grant unused is **satisfied**: it keeps the grant, so that more work can arrive, but others use those slots.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from typing import Final, TypeVar
-
-import msgspec
+from collections.abc import Callable, Iterable
+from typing import Final
 
 from meshwit.bench.sizes import rough_size
 from meshwit.model.ids import PeerId
-from meshwit.peer.policy.job_policy import JobPolicy
+from meshwit.model.job_options import JobTicket
+from meshwit.peer.policy.job_policy import JobPolicy, Person
 from meshwit.peer.protocol.tasks import OpenStep, SlotsGranted
-from meshwit.peer.worker.effects import Effect, SendToLeader
+from meshwit.peer.worker.effects import Effect, RecallFromPool, SendToLeader
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.resource_ledger import ResourceLedger
+from meshwit.peer.worker.slot_shares import ShareHistory, SlotClaim, SlotLimits, fair_shares, share_slots
 
 TURN_S: Final = 1.0
 """Length of a turn if there are more steps than slots: shorter costs messages, longer makes steps wait."""
 IDLE_S: Final = 0.25
 """Idle time after which a step stops reserving slots."""
-K = TypeVar("K", bound=Hashable)
+IDLE_AFTER_FILES_S: Final = 2.0
+"""The same for a step whose results are files: its leader fetches them before it sends the next batch."""
 
 
 class SlotGrants:
@@ -50,7 +55,9 @@ class SlotGrants:
         self._me = me
         self._steps = steps
         self.resources = ResourceLedger(steps)
-        self._turn = 0
+        self.limits = SlotLimits(me)
+        self._history = ShareHistory(me)
+        self._is_contested = False
         self._turned_at = 0.0
 
     def hosted(self) -> list[HostedStep]:
@@ -68,7 +75,11 @@ class SlotGrants:
     @property
     def free(self) -> int:
         """Slots that nobody uses."""
-        return max(0, self.slots - sum(min(len(step.running), step.slots_max) * step.cores for step in self._steps()))
+        return max(
+            0,
+            self.slots
+            - sum(min(len(step.running), step.slots_max) * step.cores for step in self._steps() if step.running),
+        )
 
     def why_never(self, step: OpenStep) -> str:
         """Why a task of the step can never run here; empty if it can."""
@@ -81,17 +92,19 @@ class SlotGrants:
         return ""
 
     def next_step(self) -> HostedStep | None:
-        """Choose the step whose batch runs next: highest priority, then the one that uses least of its slots.
+        """Choose the step whose batch runs next: best rank, then the one that uses least of its slots.
 
         None if none can go on. Batches may wait in the pool, behind those that run, as long as each task takes one
-        slot. Otherwise they begin only where they fit.
+        slot and no jobs compete. Otherwise they begin only where they fit.
         """
         steps = list(self._steps())
-        if not any(step.queue for step in steps):
+        if self._is_full or not any(step.queue for step in steps):
             return None
         busy = frozenset[str]().union(*(step.exclusive for step in steps if step.running))
-        exact = self.slots < self._slots_max or any(
-            step.cores > 1 or step.memory_bytes or step.is_counted for step in steps if step.busy
+        exact = (
+            self._is_contested
+            or self.slots < self._slots_max
+            or any(step.cores > 1 or step.memory_bytes or step.is_counted for step in steps if step.busy)
         )
         cores = self.slots - sum(len(step.running) * step.cores for step in steps) if exact else 1
         memory = self.memory_bytes - sum(len(step.running) * step.memory_bytes for step in steps) if exact else 0
@@ -103,97 +116,130 @@ class SlotGrants:
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)
             and not (step.opened.one_at_a_time and step.running)
-            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.granted))
+            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.allowed))
         ]
         ready = self.resources.admitted(ready)
-        return min(
-            ready, key=lambda step: (-step.opened.priority, len(step.running) / max(0.5, step.granted)), default=None
+        chosen = min(
+            ready,
+            key=lambda step: (step.rank, len(step.running) / max(0.5, step.allowed), step.queue[0].number),
+            default=None,
         )
+        if chosen is not None:
+            self._history.served(chosen.person)
+        return chosen
 
-    def tick(self, now: float) -> None:
-        """Begin the next turn if it is due."""
+    def tick(self, now: float) -> list[Effect]:
+        """Begin the next turn if it is due, and redistribute the slots."""
         if now - self._turned_at >= TURN_S:
             self._turned_at = now
-            self._turn += 1
+            self._history.next_turn(now)
+        elif self._is_full and not self.limits.demands:
+            return []  # dividing a long queue takes a millisecond, and nothing could start
+        return self.share(now)
+
+    @property
+    def _is_full(self) -> bool:
+        """True if competing jobs take all slots."""
+        return self._is_contested and not self.free
 
     def share(self, now: float) -> list[Effect]:
         """Redistribute the slots and notify each leader whose grant changed."""
-        claims = {
-            step.number: SlotClaim(
-                (step.leader, step.opened.job), step.opened.priority, step.slots_max, step.cores, step.memory_bytes
-            )
-            for step in self._steps()
-            # A step without slots gets no batches for that very reason; its turn shows whether it wants any.
-            if (step.queue or step.running or step.granted <= 0 or not idle(step, now)) and not self.rests_for(step)
-        }
-        granted = share_slots(self.slots, claims, self._turn, self.memory_bytes)
+        steps = self.hosted()
+        # A step without slots gets no batches for that very reason; its turn shows whether it wants any.
+        active = [
+            each
+            for each in steps
+            if (each.busy or each.granted <= 0 or not idle(each, now)) and not self.rests_for(each)
+        ]
+        people = self._rank(active)
+        claims = {step.number: self._claim(step, now) for step in active}
+        allowed = self._divide(active, claims, people, now)
         effects: list[Effect] = []
-        for step in self._steps():
-            # An idle step reserves no slots, but its leader keeps its grant.
-            slots = granted.get(step.number, 0 if self.rests_for(step) else step.granted)
-            if step.number in claims or slots == 0:
-                if slots != step.granted and step.orphaned_at is None:
-                    effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, slots)))
-                if step.granted <= 0 < slots:
-                    step.active_at = now
-                step.granted = slots
+        for step in steps:
+            step.allowed = allowed.get(step.number, 0)
+            claim = claims.get(step.number)
+            keeps_grant = claim is None or (step.is_satisfied and step.allowed == claim.slots_max)
+            if step.allowed != step.granted and (self.rests_for(step) or not keeps_grant):
+                if step.orphaned_at is None:
+                    effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, step.allowed)))
+                if step.granted <= 0 < step.allowed:
+                    step.active_at = step.filled_at = now
+                step.granted = step.allowed
+            if self._is_contested and len(step.running) > step.allowed and step.orphaned_at is None:
+                effects += _recall_excess(step)
         return effects
+
+    def _rank(self, steps: list[HostedStep]) -> dict[str, Person]:
+        """Set each step's person and rank, and note whether jobs compete; return the people."""
+        people: dict[str, Person] = {}
+        queues: dict[str, list[tuple[HostedStep, JobTicket]]] = {}
+        rivals: set[tuple[str, str]] = set()
+        for step in steps:
+            ticket = self.policy.ticket_from(step.leader, step.opened.job, step.opened.ticket)
+            person = self.policy.owner_of(ticket)
+            step.person, people[person.id] = person.id, person
+            queues.setdefault(person.id, []).append((step, ticket))
+            rivals.add((person.id, step.opened.job if ticket.submitted_at else ""))
+        for queue in queues.values():
+            oldest = min((ticket.submitted_at for _, ticket in queue if ticket.submitted_at), default=0.0)
+            places = {
+                step.number: (-ticket.priority, -step.opened.priority, ticket.submitted_at or oldest)
+                for step, ticket in queue
+                if not ticket.interactive
+            }
+            ranks = {place: rank for rank, place in enumerate(sorted(set(places.values())))}
+            for step, ticket in queue:
+                step.rank = 0 if ticket.interactive else ranks[places[step.number]]
+        self._is_contested = len(rivals) > 1 or any(each.slots_max for each in people.values())
+        return people
+
+    def _claim(self, step: HostedStep, now: float) -> SlotClaim:
+        step.note_demand(now)
+        step.is_satisfied = self._is_contested and (step.missing or now - step.filled_at > _patience_s(step))
+        wanted = step.slots_max
+        if step.is_satisfied:
+            wanted = min(wanted, len(step.running) + (0 if step.missing else len(step.queue)))
+        return SlotClaim((step.leader, step.opened.job), -step.rank, wanted, step.cores, step.memory_bytes, step.person)
+
+    def _divide(
+        self, steps: list[HostedStep], claims: dict[int, SlotClaim], people: dict[str, Person], now: float
+    ) -> dict[int, int]:
+        weights = {person.id: person.weight for person in people.values()}
+        tasks_max = {
+            each.id: self.limits.allowance(each.id, each.slots_max) for each in people.values() if each.slots_max
+        }
+        used, demands = dict.fromkeys(people, 0), dict.fromkeys(people, 0)
+        for step in steps:
+            used[step.person] += len(step.running) * step.cores
+            demands[step.person] += claims[step.number].slots_max * step.cores
+        shares = fair_shares(self.slots, demands, weights)
+        self.limits.demands = {}
+        for person, allowance in tasks_max.items():
+            own = [step for step in steps if step.person == person]
+            cores = min(own, key=lambda step: step.rank).cores
+            self.limits.demands[person] = math.ceil(shares[person] / cores), sum(len(step.running) for step in own)
+            demands[person] = min(demands[person], allowance * cores)
+        shares = self._history.ordered(fair_shares(self.slots, demands, weights) if tasks_max else shares, used, now)
+        return share_slots(self.slots, claims, self._history.turn, self.memory_bytes, shares, tasks_max)
 
 
 def idle(step: HostedStep, now: float) -> bool:
     """True if a step has had no batch for so long that others may use its slots."""
-    return now - step.active_at > IDLE_S
+    return now - step.active_at > _patience_s(step)
 
 
-class SlotClaim(msgspec.Struct, frozen=True):
-    """A step's claim to slots.
-
-    Attributes:
-        job: the step's job, which shares are divided by.
-        slots_max: most tasks that the step can run at a time.
-        cores: slots that each of its tasks takes.
-        memory_bytes: memory that each needs.
-    """
-
-    job: Hashable
-    priority: int
-    slots_max: int
-    cores: int = 1
-    memory_bytes: int = 0
+def _patience_s(step: HostedStep) -> float:
+    return IDLE_AFTER_FILES_S if step.returns_files else IDLE_S
 
 
-def share_slots(slots: int, claims: Mapping[K, SlotClaim], turn: int, memory_bytes: float = math.inf) -> dict[K, int]:
-    """Divide the slots and the memory; return the number of tasks for each claim.
-
-    Steps of higher priority go first and leave what they cannot use. Among equals each job has an equal share, whatever
-    the number of its steps, and each step of a job an equal part of that (max-min fairness: Bertsekas and Gallager
-    1992, section 6.5.2, in whole slots by largest remainder). If there are more steps than slots they take turns, so
-    that none starves. The sum is never more than the slots, so two leaders cannot overbook a peer.
-
-    Args:
-        turn: counts the turns that steps take if slots are too few.
-    """
-    granted = dict.fromkeys(claims, 0)
-    left, memory_left = slots, memory_bytes
-
-    def fits(key: K) -> bool:
-        claim = claims[key]
-        return granted[key] < claim.slots_max and claim.cores <= left and claim.memory_bytes <= memory_left
-
-    for priority in sorted({claim.priority for claim in claims.values()}, reverse=True):
-        tier = [key for key, claim in claims.items() if claim.priority == priority and claim.slots_max > 0]
-        start = turn % len(tier) if tier else 0
-        tier = tier[start:] + tier[:start]
-        jobs: dict[Hashable, list[K]] = {}
-        for key in tier:
-            jobs.setdefault(claims[key].job, []).append(key)
-        while left > 0:
-            open_jobs = [keys for keys in jobs.values() if any(map(fits, keys))]
-            if not open_jobs:
-                break
-            keys = min(open_jobs, key=lambda each: sum(granted[key] * claims[key].cores for key in each))
-            chosen = min(filter(fits, keys), key=lambda key: granted[key] * claims[key].cores)
-            granted[chosen] += 1
-            left -= claims[chosen].cores
-            memory_left -= claims[chosen].memory_bytes
-    return granted
+def _recall_excess(step: HostedStep) -> list[Effect]:
+    """Return the unstarted items of the batches beyond a step's slots, so that each ends with its current task."""
+    excess = {
+        number: batch
+        for number, batch in list(step.running.items())[step.allowed :]
+        if batch.wanted and not batch.is_recalled and (len(batch.items) > 1 or not batch.begun)
+    }
+    for batch in excess.values():
+        batch.is_recalled = True
+    items = [item for batch in excess.values() for item in batch.unsettled()]
+    return [RecallFromPool(step.number, list(excess), items, [])] if items else []

@@ -1,7 +1,7 @@
 """Task host: decides which batch a worker's processes run next, for all leaders, itself among them. Core.
 
 Each step that a leader opens here has a queue. A batch leaves it when its blobs are here, the pool has room, and no
-activity that needs the device for itself is in the way. Of several steps the one of highest priority goes first, then
+activity that needs the device for itself is in the way. Of several steps the one of the best rank goes first, then
 the one that uses least of the slots granted to it (`slot_grants`). Leaders hear of their slots whenever they change,
 and give no more batches than fit; others wait here. So a peer is never overbooked, however many leaders there are.
 
@@ -88,7 +88,7 @@ class TaskHost:
         self.me = me
         self.slot_grants = SlotGrants(me, slots, self._all, memory_bytes)
         self.retained = RetainedResults()
-        self.batches = PoolBatches(self.retained)
+        self.batches = PoolBatches(self.retained, me)
         self._numbers = itertools.count(1)
         self._steps: dict[tuple[PeerId, int], HostedStep] = {}
         self._by_number: dict[int, HostedStep] = {}
@@ -126,7 +126,8 @@ class TaskHost:
             self._effects.append(self._fetching.fetch(step, waiting, batch.blobs, batch.holders))
         was_idle = idle(step, now)
         step.active_at = now
-        if was_idle:
+        step.note_demand(now)
+        if was_idle or (step.is_satisfied and len(step.queue) + len(step.running) > step.allowed):
             self._share(now)
         return self._take_effects()
 
@@ -353,6 +354,12 @@ class TaskHost:
         step.active_at = now
         return [SendToLeader(step.leader, ItemsReturned(step.opened.step, span(items)))]
 
+    def batch_ended(self, number: int, now: float) -> list[Effect]:
+        """Drop a batch that will report nothing more, and pass on its slot if the step has no use for it."""
+        step = self._by_number.get(self.batches.step_number(number))
+        self.batches.ended(number, now)
+        return self.slot_grants.share(now) if step is not None and step.is_satisfied else []
+
     def rest(self, resting: bool, now: float) -> list[Effect]:
         """Stop working for other peers, or start again."""
         if resting != self.slot_grants.resting:
@@ -374,11 +381,9 @@ class TaskHost:
 
     def tick(self, now: float) -> list[Effect]:
         """End expired orphans and redistribute the slots."""
-        self.slot_grants.tick(now)
         for orphan in self._orphans.take_due(now):
             self._end(orphan, cancel=orphan.busy)
-        self._share(now)
-        return self._take_effects()
+        return self._take_effects() + self.slot_grants.tick(now)
 
     # --- state -------------------------------------------------------------------------------------------------
 
@@ -498,7 +503,8 @@ class PoolBatches:
     retained until they are durable elsewhere, and nothing is sent while the step has no leader.
     """
 
-    def __init__(self, retained: RetainedResults) -> None:
+    def __init__(self, retained: RetainedResults, me: PeerId) -> None:
+        self._me = me
         self._retained = retained
         self._steps: dict[int, HostedStep] = {}
 
@@ -534,6 +540,7 @@ class PoolBatches:
         if step is None or not step.running[number].wanted:
             return []
         sent = 0
+        step.returns_files = bool(results.blobs) and step.leader != self._me
         if step.replicated or step.is_counted:
             step.running[number].settled.update(results.items.numbers)
         if step.replicated and not results.failures:
@@ -555,6 +562,7 @@ class PoolBatches:
         """Drop a batch that will report nothing more."""
         step = self._steps.pop(number, None)
         if step is not None:
+            step.note_demand(now)
             step.running.pop(number, None)
             step.active_at = now
 

@@ -51,6 +51,7 @@ from meshwit.peer.worker.early_outputs import EarlyOutputs
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
+from meshwit.peer.worker.usage_meter import UsageMeter
 from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
 from meshwit.system.sandbox.policy import search_path
@@ -108,6 +109,8 @@ class WorkerService:
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
         self._policy = self.host.slot_grants.policy = policy or JobPolicy()
+        self.meter: UsageMeter | None = None
+        """Set by a peer that accounts for usage."""
         self._me = me
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
@@ -431,6 +434,9 @@ class WorkerService:
             self._loop.call_soon(self._refuse, effect.step, str(reason))
 
     def _begun(self, number: int) -> None:
+        if self.meter is not None and (step := self.host.hosted(self._step_of.get(number, 0))) is not None:
+            ticket = self._policy.ticket_from(step.leader, step.opened.job, step.opened.ticket)
+            self.meter.start(number, step.opened.job, ticket, step.cores, self._loop.time())
         self._begun_lately[number] = None
         if self._begun_timer is None:
             self._begun_timer = self._loop.call_later(BEGUN_AFTER_S, self._report_begun)
@@ -475,11 +481,13 @@ class WorkerService:
         left = self._left.get(number, 0) - count
         if over or left <= 0:
             self._forget(number)
-            self.host.batches.ended(number, self._loop.time())
+            self._perform(self.host.batch_ended(number, self._loop.time()))
         else:
             self._left[number] = left
 
     def _forget(self, batch: int) -> None:
+        if self.meter is not None:
+            self.meter.stop(batch, self._loop.time())
         self._begun_lately.pop(batch, None)
         if self._begun_timer is not None and not self._begun_lately:  # or the next batch would be reported too early
             self._begun_timer.cancel()

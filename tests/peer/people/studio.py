@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
+from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.api import JobView, Submission
 from tests.peer.mesh import small_peers
 from tests.peer.mesh.small_peers import founded
@@ -47,7 +48,13 @@ def roles_at(device) -> dict[str, str]:
 
 async def submit(device, count=1000, seconds=0.1, text=SLEEPS, **more):
     asked = Submission(text=text, filename="sleeps.wit", job="Sleeps", arguments=[count, seconds], **more)
-    return await device.peer.parts.jobs.submit(asked, lambda _: None)
+    run = await device.peer.parts.jobs.submit(asked, lambda _: None)
+    asyncio.current_task().add_done_callback(lambda _: run.detach())
+    return run
+
+
+async def submit_with(device, count=1000, seconds=0.1, guest="", **options):
+    return await submit(device, count, seconds, queue=JobOptions(**options), guest=guest)
 
 
 async def view_when(device, job: str, condition=lambda _: True) -> JobView:

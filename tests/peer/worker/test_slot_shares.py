@@ -7,7 +7,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshwit.peer.worker.slot_grants import SlotClaim, share_slots
+from meshwit.peer.worker.slot_shares import SlotClaim, share_slots
 
 MANY = 1_000_000
 

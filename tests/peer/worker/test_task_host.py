@@ -28,10 +28,10 @@ def test_batches_of_a_step_go_in_their_order_and_as_the_pool_has_room():
 def test_higher_priority_goes_first():
     at = Hosting()
     at.open(ADA, priority=0)
-    at.open(BOB, priority=3)
+    at.open(ADA, 2, "urgent", priority=3)
     at.assign(ADA, 1, [0], [1])
-    at.assign(BOB, 1, [7], [8])
-    assert at.feed(3) == [(BOB, (7,)), (BOB, (8,)), (ADA, (0,))]
+    at.assign(ADA, 2, [7], [8])
+    assert at.feed(3) == [(ADA, (7,)), (ADA, (8,)), (ADA, (0,))]
 
 
 def test_among_equals_the_step_that_uses_least_of_its_share_goes_first():
@@ -253,11 +253,11 @@ def test_an_idle_step_leaves_its_slots_to_others_until_it_has_work():
     at = Hosting(slots=4)
     at.open(ADA)
     at.open(BOB)
-    at.assign(ADA, 1, [0])
+    at.assign(ADA, 1, [0], [1], [2], [3])
     at.granted()
     at.passes(IDLE_S * 2)
     assert at.granted() == {(ADA, 1): 4}
-    at.assign(BOB, 1, [1])
+    at.assign(BOB, 1, [1], [2])
     assert at.granted()[ADA, 1] == 2
 
 

@@ -20,7 +20,7 @@ TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
 """For what tasks printed and the script traced; the oldest events go first."""
 PRESERVED_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
-PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade)
+PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade, events.JobWaiting)
 """Events that are irrelevant once the job has finished."""
 
 

@@ -73,6 +73,7 @@ class _EndedRun:
         failures: each failed command's message.
         given_up: the skipped items of Grid steps that ran on workers.
         answered: all commands with a result.
+        steps: the items with a result of each Grid step.
     """
 
     def __init__(self, script: Retracer, journal: Journal, files: JobFiles) -> None:
@@ -81,6 +82,7 @@ class _EndedRun:
         self.given_up: dict[Path, list[int]] = {}
         self._uses: dict[Path, list[FileUse]] = {}
         self.answered: set[Path] = set()
+        self.steps: dict[Path, Collection[int]] = {}
         self._unrecorded: dict[Path, Activity] = {}
         """Successful local calls without ledger entries, as in jobs of older releases."""
         self._calls: set[Path] = set()
@@ -88,6 +90,8 @@ class _EndedRun:
         self._lists: list[tuple[Path, str, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
         for command in script.requests():
+            if isinstance(command, StepCommand):
+                self.steps[command.path] = journal.items(command.path).keys()
             if isinstance(command, ScriptCommand) and (answer := journal.answer_to(command)) is not None:
                 self._note(command, answer, journal)
                 script.answer(command.path, answer.value, answer.failure)
@@ -188,14 +192,22 @@ def plan_resume(
     has_failed: bool,
     items: Collection[int] | None = None,
 ) -> ResumePlan:
-    """Plan a job that has failed, or has completed without some items. Raises LookupError if nothing is to be done.
+    """Plan a job that has ended. Raises LookupError if nothing is to be done.
 
     Args:
-        items: of those that were skipped, the ones that run again; None for all.
+        has_failed: it failed or was cancelled, so work is left in any case.
+        items: those that run again; None for all skipped ones. An item that was not skipped means that of the
+            largest Grid step.
     """
     script = make_script()
     run = _EndedRun(script, journal, files)
     plan = ResumePlan(set(run.causes(script.uncaught)), run.stale(script.uncaught), {})
+    skipped = {item for item, _ in script.skipped}.union(*run.given_up.values())
+    if finished := set(items or ()) - skipped:
+        largest = max(run.steps, key=lambda path: len(run.steps[path]), default=())
+        if unknown := finished.difference(run.steps.get(largest, ())):
+            raise LookupError(f"it has no finished item {min(unknown)} that ran as one task; items count from 0")
+        plan.skipped[largest] = sorted(finished)
     # A job that has failed by itself keeps its skipped items, or all its later work would be lost.
     if not (plan.failed or plan.stale) or any("NULL" in each.failure.message for each in script.uncaught):
         trails = [trail for item, trail in script.skipped if items is None or item in items]
@@ -203,7 +215,7 @@ def plan_resume(
         plan.stale.update(run.stale(trails))
         for path, numbers in run.given_up.items():
             if chosen := [each for each in numbers if items is None or each in items]:
-                plan.skipped[path] = chosen
+                plan.skipped[path] = sorted({*chosen, *plan.skipped.get(path, ())})
         if not (has_failed or plan.failed or plan.stale or plan.skipped):
             if trails:
                 raise LookupError("it has ended, and its skipped items would fail as before: run the script again")

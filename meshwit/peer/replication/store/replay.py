@@ -153,7 +153,7 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
     sleeps: dict[Path, float] = {}
     end: EndRecord | None = None
     elapsed = 0.0
-    paused = False
+    paused, reopened_in = False, 0
     timeline: list[bytes] = []
     events: list[bytes] = []
     for log, first, stop in history.view():
@@ -167,6 +167,7 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
                     timeline.append(news)
                 case PauseRecord():
                     paused = record.body.paused
+                    reopened_in = log[0] if record.body.reopens else reopened_in
                 case EndRecord():
                     end = record.body
             if isinstance(record.body, WithEvents):
@@ -174,7 +175,8 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
             view.append(record)
     extras = [record for log, at in history.extras() for record in records_of(store, job, log, at, at + 1)]
     whole = not history.lacking()
-    cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in history.ended_logs())
+    ended = [log for log in history.ended_logs() if log[0] >= reopened_in]
+    cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in ended)
     return Replay(
         job, view, extras, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled,
         history.paused_at(),
@@ -239,10 +241,12 @@ def _late_parts(
 ) -> Iterator[tuple[Sequence[int], list[Any]]]:
     """Results outside the view, except items that a user chose to rerun."""
     for numbers, values, given_up in _parts(record, codec):
+        kept = {
+            number: value for number, value in zip(numbers, values, strict=True) if not journal.runs_again(path, number)
+        }
         if given_up:
-            numbers = [number for number in numbers if not journal.runs_again(path, number)]
-            journal.give_up(path, numbers, given_up)
-        yield numbers, values[: len(numbers)]
+            journal.give_up(path, list(kept), given_up)
+        yield (numbers, values) if len(kept) == len(numbers) else (list(kept), list(kept.values()))
 
 
 def _parts(record: LogRecord, codec: Codec) -> Iterator[tuple[Sequence[int], list[Any], str]]:

@@ -1,0 +1,73 @@
+"""`meshwit usage`: device hours by person, job, day or device."""
+
+from __future__ import annotations
+
+import csv
+import sys
+from datetime import date
+from typing import Annotated, cast, get_args
+
+import msgspec
+
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.output.columns import format_table
+from meshwit.cli.peer_to_ask import peer_for_jobs
+from meshwit.client.errors import CommandError
+from meshwit.peer.control.views import UsageField, UsageQuery
+
+app = CommandLine()
+
+HOURS = ("device_hours", "weighted_hours")
+
+
+@app.command()
+def usage(
+    by: Annotated[str, Option(metavar="FIELDS", help="Group by any of person,job,day,device.")] = "person",
+    since: Annotated[str, Option(metavar="DATE", help="First day to include: 2027-03-01.")] = "",
+    until: Annotated[str, Option(metavar="DATE", help="Last day to include.")] = "",
+    as_csv: Annotated[bool, Option("--csv", help="Print CSV.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Show how many device hours were used. Weighted hours count a device with twice the score twice."""
+    with errors_reported(as_json):
+        fields = tuple(dict.fromkeys(each.strip() for each in by.split(",")))
+        if not set(fields) <= set(get_args(UsageField)):
+            raise CommandError(f"--by: cannot group by `{by}`", f"choose from {', '.join(get_args(UsageField))}")
+        if as_csv and as_json:
+            raise CommandError("--csv and --json cannot be used together")
+        asked = UsageQuery(cast("tuple[UsageField, ...]", fields), _day(since, "--since"), _day(until, "--until"))
+        with peer_for_jobs(home, on) as client:
+            rows = client.usage(asked)
+    labels = dict.fromkeys(name for each in fields for name in ((each, "title", "person") if each == "job" else [each]))
+    if as_json:
+        print(msgspec.json.encode({"usage": rows}).decode())
+    elif as_csv:
+        writer = csv.writer(sys.stdout, lineterminator="\n")
+        writer.writerow([*labels, *HOURS])
+        for row in rows:
+            texts = [_as_text(getattr(row, name)) for name in labels]
+            writer.writerow([*texts, f"{row.device_hours:.6f}", f"{row.weighted_hours:.6f}"])
+    elif rows:
+        hours = [name.replace("_", " ") for name in HOURS]
+        cells = [
+            (*(getattr(row, name) for name in labels), f"{row.device_hours:,.3f}", f"{row.weighted_hours:,.3f}")
+            for row in rows
+        ]
+        print("\n".join(format_table((*labels, *hours), cells, right=hours)))
+    else:
+        print("no usage is recorded for these days", file=sys.stderr)
+
+
+def _day(text: str, option: str) -> date | None:
+    try:
+        return date.fromisoformat(text) if text else None
+    except ValueError:
+        raise CommandError(f"{option}: `{text}` is not a date", "for example, 2027-03-01") from None
+
+
+def _as_text(cell: str) -> str:
+    """Keep a spreadsheet from reading someone's title as a formula."""
+    return f"'{cell}" if cell.startswith(("=", "+", "-", "@")) else cell

@@ -1,0 +1,273 @@
+"""Store, start and describe scheduled jobs, as the timetable decides. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from meshwit.codec import Buffer
+from meshwit.lazy import lazy_module
+from meshwit.model.display_text import count_text, one_line
+from meshwit.model.ids import PeerId
+from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_options import JobOptions
+from meshwit.outcome import JobState
+from meshwit.peer.bulletin.bulletin_service import BulletinService
+from meshwit.peer.control.api import JobView, PeerError
+from meshwit.peer.control.views import SCHEDULED
+from meshwit.peer.engine import JobEngine
+from meshwit.peer.jobs.known_jobs import ticket_fields
+from meshwit.peer.people.mesh_policy import MeshPolicy
+from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.tasks import BlobRef
+from meshwit.peer.queue.start_times import StartTimes, parse_start_times
+from meshwit.peer.queue.timetable import LATE_S, HoldPlan, JobPlan, ReleasePlan, StartRun, Timetable
+from meshwit.peer.replication.records import JobSpec
+
+if TYPE_CHECKING:
+    import tzlocal
+else:
+    tzlocal = lazy_module("tzlocal")
+
+TICK_S: Final = 1.0
+SEND_WITHIN_S: Final = 20.0
+"""How long a submission waits for another device to hold the job. Larger files continue in the background."""
+CANCELLED_LISTED_S: Final = 7 * 86_400
+_PAYLOAD_BYTES_MAX: Final = 512 * 1024 * 1024
+
+
+class _Payload(msgspec.Struct, frozen=True):
+    spec: JobSpec
+    buffers: list[bytes]
+    roots: list[str]
+
+
+class ScheduledJobs:
+    """This peer's scheduled jobs, and those that it keeps for others.
+
+    Args:
+        online: returns the devices that are alive, including this one.
+        report: shows a mesh event: kind and message.
+    """
+
+    def __init__(
+        self,
+        engine: JobEngine,
+        bulletin: BulletinService,
+        policy: MeshPolicy,
+        online: Callable[[], set[PeerId]],
+        report: Callable[[str, str], None],
+    ) -> None:
+        assert engine.replicated is not None
+        self.timetable = Timetable(bulletin.board, policy)
+        self._environments: dict[str, CallerEnvironment] = {}
+        self._engine = engine
+        self._replicated = engine.replicated
+        self._bulletin = bulletin
+        self._policy = policy
+        self._online = online
+        self._report = report
+        self._pinned: dict[str, set[str]] = {}
+        self._reported = {plan: self.delay_of(plan) for plan in self.timetable.plans}
+
+    async def add(
+        self,
+        spec: JobSpec,
+        buffers: Sequence[Buffer],
+        roots: Sequence[Path],
+        options: JobOptions,
+        environment: CallerEnvironment | None,
+        *,
+        uses_files: bool,
+    ) -> tuple[str, str]:
+        """Schedule a job; return its id, and a message on when and where it can start. Raises PeerError."""
+        try:
+            times = StartTimes(time.time())
+            if options.at or options.every:
+                times = parse_start_times(options.at, options.every, await asyncio.to_thread(_local_zone), time.time())
+            payload = msgspec.msgpack.encode(_Payload(spec, list(map(bytes, buffers)), list(map(str, roots))))
+            blob = await asyncio.to_thread(self._engine.services.blobs.put, payload)
+            keepers = 1 if uses_files else 1 + spec.standbys
+            plan = JobPlan(spec.ticket, spec.filename, times, options.after, (blob.hash, blob.size), keepers)
+            name = self.timetable.add(plan, secrets.token_hex(8), time.time())
+        except (ValueError, OSError) as error:
+            raise PeerError(str(error)) from None
+        if environment is not None:  # it may hold secrets, so it is neither stored nor sent
+            self._environments[name] = environment
+        await self._perform(HoldPlan(name))
+        if uses_files:
+            where = "it uses files of this device, which cannot be sent ahead: it starts only while this device is on"
+        else:
+            where = await self._await_keepers(name)
+        return name, f"scheduled, waiting {self._waiting(name) or 'no longer'}; {where}"
+
+    async def _await_keepers(self, name: str) -> str:
+        policy, me, deadline = self._policy, self._engine.me, time.monotonic() + SEND_WITHIN_S
+        while self.timetable.next_due(name) is not None:
+            others = {device: state for device, state in self.timetable.keepers(name).items() if device != me}
+            if ready := [policy.name_of(device) for device, state in others.items() if state.is_ready]:
+                return f"it is stored on {', '.join(ready)} too, so this device may be off"
+            able = [
+                each for each in self._online() - {me, *others} if each in policy.devices and policy.may_stand_by(each)
+            ]
+            if not able or self.timetable.plans[name].keepers == 1:
+                return "no other device stores it: it starts only while this device is on"
+            if time.monotonic() > deadline:
+                return "its files are still being sent: keep this device on until `meshwit queue` names another one"
+            await asyncio.sleep(TICK_S / 10)
+        return "it has started"
+
+    def is_waiting(self, job: str) -> bool:
+        """True for the id of a plan with a run left."""
+        return job in self.timetable.pending and self.timetable.next_due(job) is not None
+
+    async def script(self, plan: str) -> JobScript:
+        """The script of a plan. Raises PeerError."""
+        payload = await self._payload(plan)
+        return JobScript(payload.spec.text, payload.spec.filename, payload.spec.name, {}, next(iter(payload.roots), ""))
+
+    def views(self) -> list[JobView]:
+        """The plans with a run left, and those that were cancelled lately."""
+        views = []
+        for name, plan in self.timetable.plans.items():
+            view = JobView(
+                id=name, name=one_line(plan.ticket.name, 200), state=JobState.CANCELLED.value, file=plan.filename,
+                started=plan.ticket.submitted_at, submitter=self._policy.name_of(PeerId(plan.ticket.device)),
+                **ticket_fields(plan.ticket),
+            )  # fmt: skip
+            if self.is_waiting(name):
+                starts_at = None if self.timetable.awaited(name) else self.timetable.next_due(name)
+                details = {"waiting": self._waiting(name), "starts_at": starts_at, "note": self._note(name)}
+                views.append(msgspec.structs.replace(view, state=SCHEDULED, **details))
+            elif time.time() - view.started < CANCELLED_LISTED_S and self.timetable.progress(name).cancelled:
+                views.append(view)
+        return views
+
+    def delay_of(self, name: str) -> str:
+        """Which runs of a plan were missed, and whether the latest was late; empty if neither."""
+        progress, parts = self.timetable.progress(name), []
+        if progress.missed:
+            parts.append(f"missed {count_text(progress.missed, 'run')}")
+        if progress.started_at - progress.due > LATE_S and not self.timetable.plans[name].after:
+            parts.append(f"the run due {_local(progress.due)} started late, {_local(progress.started_at)}")
+        return "; ".join(parts)
+
+    def _waiting(self, name: str) -> str:
+        due = self.timetable.next_due(name)
+        if due is None:
+            return ""
+        if refusal := self.timetable.refusal(name):
+            return f"for another role: {refusal}"
+        if awaited := self.timetable.awaited(name):
+            return f"for job {one_line(awaited, 64)} to complete"
+        if time.time() - due > LATE_S and not self.timetable.plans[name].after:
+            return f"for the devices that store it, overdue since {_local(due)}"
+        return f"until {_local(due)}" if due > time.time() else "for a device that stores it"
+
+    def _note(self, name: str) -> str:
+        times = self.timetable.plans[name].times
+        keepers = {self._policy.name_of(device): state for device, state in self.timetable.keepers(name).items()}
+        stored = ", ".join(sorted(device for device, state in keepers.items() if state.is_ready)) or "no device"
+        errors = [f"{device}: {state.error}" for device, state in keepers.items() if state.error]
+        parts = [str(times) if times.weekdays else "", f"stored on {stored}", self.delay_of(name), *errors]
+        return one_line("; ".join(filter(None, parts)), 600)
+
+    async def run(self) -> None:
+        """Keep and start plans until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                for name in self.timetable.pending:
+                    self._observe(name)
+                for effect in self.timetable.tick(time.time(), self._online()):
+                    tasks.create_task(self._perform(effect))
+                await asyncio.sleep(TICK_S)
+
+    def _observe(self, name: str) -> None:
+        """Announce the completion of the job that a plan waits for, and report missed runs to its owner."""
+        if awaited := self.timetable.awaited(name):
+            tracked = self._replicated.replication.core.jobs.get(awaited)
+            if tracked is not None and tracked.outcome is JobState.COMPLETED:
+                self.timetable.completed(awaited, time.time())
+        ticket, delay = self.timetable.plans[name].ticket, self.delay_of(name)
+        if delay not in self._reported.get(name, "") and self._policy.owns(self._engine.me, ticket):
+            self._reported[name] = delay
+            self._report("job-missed", f"{one_line(ticket.title or ticket.name, 120)}, job {name}: {delay}")
+
+    async def _perform(self, effect: HoldPlan | ReleasePlan | StartRun) -> None:
+        if isinstance(effect, ReleasePlan):
+            self._environments.pop(effect.plan, None)
+            for blob in self._pinned.pop(effect.plan, ()):
+                self._engine.services.blobs.unpin(blob)
+            return
+        error = ""
+        try:
+            await self._hold(effect.plan, effect.progress.job if isinstance(effect, StartRun) else "")
+        except Exception as reason:  # another peer wrote the plan; whatever is wrong with it must not stop the rest
+            error = str(reason) or type(reason).__name__
+        if isinstance(effect, StartRun):
+            self.timetable.started(effect, error, time.time())
+        else:
+            self.timetable.held(effect.plan, error, time.time())
+        await self._bulletin.flush()
+
+    async def _hold(self, name: str, job: str) -> None:
+        """Make sure that this device could lead a plan's job; with an id, start it."""
+        plan, engine, replication = self.timetable.plans[name], self._engine, self._replicated.replication
+        payload = await self._payload(name)
+        pinned = self._pinned.setdefault(name, set())
+        await self._fetch(name, payload.spec.arguments.blobs)
+        for blob in {each for each, _ in (plan.payload, *payload.spec.arguments.blobs)} - pinned:
+            pinned.add(blob)
+            engine.services.blobs.pin(blob)
+        ticket = self._policy.current(name, plan.ticket)
+        spec = msgspec.structs.replace(
+            payload.spec, id=job or name, started_at=time.time(), submitter=PeerId(ticket.device),
+            submitter_name=self._policy.name_of(PeerId(ticket.device)), title=ticket.title, priority=ticket.priority,
+            guest=ticket.guest,
+        )  # fmt: skip
+        await self._replicated.prepare(spec)
+        program = self._replicated.check_leadable(spec)
+        if not job or job in replication.stored_jobs.specs or replication.core.jobs.is_led(job):
+            return
+        roots = tuple(map(Path, payload.roots)) if spec.submitter == engine.me else ()
+        if name in self._environments:
+            engine.services.worker_service.programs.set_environment(job, self._environments[name])
+        engine.services.router.heartbeat_soon()
+        arguments = engine.codec.decode(spec.arguments.header, payload.buffers)
+        self._replicated.begin(spec, program, arguments, payload.buffers, None, roots)
+        await replication.secured(job)  # from then on, takeover keeps the run alive
+
+    async def _payload(self, name: str) -> _Payload:
+        blob = self.timetable.plans[name].payload
+        if blob[1] > _PAYLOAD_BYTES_MAX:
+            raise PeerError("the parameters of the scheduled job are too large")
+        await self._fetch(name, [blob])
+        try:
+            return msgspec.msgpack.decode(bytes(self._engine.services.blobs.view(blob[0])), type=_Payload)
+        except (OSError, ValueError, msgspec.MsgspecError) as error:
+            raise PeerError(f"the scheduled job cannot be read: {error}") from None
+
+    async def _fetch(self, name: str, blobs: Sequence[BlobRef]) -> None:
+        online = self._online()
+        holders = [
+            device for device, state in self.timetable.keepers(name).items() if state.is_ready and device in online
+        ]
+        if error := await self._engine.services.blobs.fetch(blobs, holders):
+            raise PeerError(f"the files of the scheduled job are not available: {error}")
+
+
+def _local_zone() -> str:
+    try:
+        return tzlocal.get_localzone_name() or ("" if time.timezone or time.daylight else "UTC")
+    except (LookupError, ValueError, OSError):
+        return ""
+
+
+def _local(moment: float) -> str:
+    return time.strftime("%a %Y-%m-%d %H:%M %Z", time.localtime(moment))

@@ -1,0 +1,181 @@
+"""The queue, scheduled jobs and usage among real peers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import pytest
+
+from meshwit.model.job_options import JobOptions
+from meshwit.outcome import JobState
+from meshwit.peer.control.api import PeerError, Submission
+from meshwit.peer.control.job_control import cancel_job, resume_job
+from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
+from tests.peer.people.studio import second_device, studio, submit, submit_with, view_when
+
+CLOCKS = """
+Job:Sleeps(Int:count, Double:seconds)
+{
+    ObjectCollection:clocks = Grid.ForEach(each in Int.Range(0, count)) => Python.Call("time:time_ns");
+    ObjectCollection:slept = Grid.ForEach(each in [1]) => Python.Call("time:sleep", [seconds]);
+}
+"""
+
+
+def later(seconds: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(time.time() + seconds))
+
+
+async def outcome_of(device, job):
+    run = await device.peer.parts.jobs.attach(job, lambda _: None)
+    try:
+        return await run.outcome()
+    finally:
+        run.detach()
+
+
+@pytest.mark.long
+def test_priority_orders_only_its_owners_jobs_and_can_change(in_lab):
+    async def test(lab):
+        den, lap = await studio(lab, lap="member")
+        attic = await second_device(lab, lap, "attic")
+        first = (await submit_with(lap, 5000, title="first", priority=1000)).id
+        second = (await submit_with(attic, 5000, title="second", priority=1000)).id
+        assert (await (await submit(den, 4)).outcome()).state is JobState.COMPLETED
+        view = await view_when(den, second, lambda view: view.waiting.startswith("behind") and view.starts_at)
+        assert (view.owner, view.waiting, view.slots) == ("LAP", "behind first of LAP", 0)
+
+        await lap.peer.parts.jobs.edit(second, JobEdit("urgent", 1001))
+        await view_when(den, first, lambda view: view.waiting == "behind urgent of LAP")
+        assert [each.title for each in (await den.peer.parts.jobs.queue()).jobs] == ["urgent", "first"]
+        await attic.down()
+        view = await view_when(den, second, lambda view: view.leader != "attic" and view.slots == 2)
+        assert (view.owner, view.title, view.priority) == ("LAP", "urgent", 1001)
+
+        await den.peer.parts.people.change(PersonChange("LAP", slots_max=1))
+        await lab.until(lambda: den.peer.parts.jobs.monitor.tasks_by_job().total() == 1, "the limit applies")
+
+    in_lab(test)
+
+
+def test_limits_of_guests_and_rights_to_scheduled_jobs(in_lab):
+    async def test(lab):
+        den, lap, pad = await studio(lab, lap="member", pad="guest")
+        tomorrow = JobOptions(at=later(86_400))
+        for device, guest in ((pad, ""), (den, "Visitor")):
+            jobs = [(await submit(device, queue=tomorrow, guest=guest, standbys=0)).id for _ in range(3)]
+            with pytest.raises(PeerError, match="a guest may have 3 unfinished jobs"):
+                await submit(device, guest=guest)
+            with pytest.raises(PeerError, match="a guest may not schedule repeating jobs"):
+                await submit_with(device, guest=guest, every="day")
+        view = await view_when(lap, jobs[0])
+        assert (view.state, view.owner, view.may_steer) == ("scheduled", "Visitor", False)
+        assert {each.owner for each in await pad.peer.parts.jobs.jobs()} == {"PAD"}
+        member = lap.peer.parts.jobs
+        for request in (member.edit(view.id, JobEdit("x")), cancel_job(member, view.id), member.resume(view.id, None)):
+            with pytest.raises(PeerError, match="only the owner of den"):
+                await request
+        await lap.peer.parts.bulletin.publish(f"job:{view.id}", {"cancelled": True, "priority": 5})
+        await lab.until(lambda: den.peer.parts.bulletin.board.has(f"job:{view.id}"), "the forged change arrives")
+        view = await view_when(den, view.id)
+        assert (view.state, view.priority) == ("scheduled", 0)
+        await cancel_job(den.peer.parts.jobs, view.id)
+        await view_when(lap, view.id, lambda view: view.state == "cancelled")
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_a_job_runs_once_after_another_while_its_submitter_is_off(in_lab):
+    async def test(lab):
+        den, lap, desk = await studio(lab, lap="member", desk="member")
+        first = await submit_with(den, 2, title="first", at=later(3600))
+        await view_when(lap, first.id)
+        second = await submit_with(lap, 3, after="first")
+        assert "this device may be off" in second.notice
+        await lap.down()
+        assert "first" in (await view_when(desk, second.id)).waiting
+        await resume_job(den.peer.parts.jobs, first.id, None)
+        assert (await first.outcome()).state is JobState.COMPLETED
+        assert (await outcome_of(desk, second.id)).variables["slept"] == [None] * 3
+
+        await lap.up()
+        await view_when(lap, second.id, lambda view: (view.state, view.owner) == ("completed", "LAP"))
+        await lab.until(lambda: not lap.peer.parts.jobs.scheduled.timetable.pending, "it knows of the run")
+        assert sum(second.id in text for text in den.happened("job-started")) == 1
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_a_job_with_files_says_so_and_runs_when_its_device_returns(in_lab, tmp_path):
+    async def test(lab):
+        _, lap = await studio(lab, lap="member")
+        text = 'Job:Note() { Files.WriteText("note.txt", "done"); }'
+        asked = Submission(text=text, filename="note.wit", job="Note", roots=(tmp_path,), queue=JobOptions(at=later(6)))
+        run = await lap.peer.parts.jobs.submit(asked, lambda _: None)
+        assert "only while this device is on" in run.notice
+        await lap.down()
+        await lap.up()
+        assert (await outcome_of(lap, run.id)).state is JobState.COMPLETED
+        assert (tmp_path / "note.txt").read_text() == "done"
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_a_cancelled_job_continues_and_chosen_items_run_again(in_lab):
+    async def test(lab):
+        den, lap = await studio(lab, lap="member")
+        jobs = den.peer.parts.jobs
+
+        async def resumed(items=None):
+            await lab.until(lambda: not jobs.known_jobs.closing_count, "the standby has the end")
+            outcome = await outcome_of(den, await resume_job(jobs, run.id, None, items))
+            assert outcome.state is JobState.COMPLETED
+            return outcome.variables["clocks"]
+
+        run = await submit(den, 6, 3.0, CLOCKS)
+        await view_when(den, run.id, lambda view: view.total == 1)
+        await run.cancel()
+        assert (await run.outcome()).state is JobState.CANCELLED
+        cancelled_at = time.time_ns()
+        await lab.until(lambda: not jobs.known_jobs.closing_count, "the standby has the end")
+        with pytest.raises(PeerError, match="only the owner of den"):
+            await lap.peer.parts.jobs.resume(run.id, None)
+        before = await resumed()
+        assert max(before) < cancelled_at
+        for items in ({1, 4}, {4, 5}):
+            after = await resumed(items)
+            assert {item for item in range(6) if before[item] != after[item]} == items
+            before = after
+        with pytest.raises(PeerError, match="no finished item 6"):
+            await resumed({6})
+        await den.down()
+        assert (await outcome_of(lap, run.id)).variables["clocks"] == before
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_usage_stays_with_the_owner_after_a_takeover(in_lab):
+    async def test(lab):
+        den, lap, pad = await studio(lab, lap="member", pad="guest")
+        job = (await submit_with(lap, 60, 0.2, title="shot")).id
+        await view_when(den, job, lambda view: view.peers.get("lap") and view.standbys)
+        await lap.down()
+        assert (await outcome_of(den, job)).state is JobState.COMPLETED
+        await lap.up()
+
+        async def usage(device, *by):
+            return await device.peer.parts.jobs.monitor.usage(UsageQuery(by))
+
+        while len(rows := await usage(den, "job", "device")) < 3 or rows != await usage(lap, "job", "device"):
+            await asyncio.sleep(0.1)
+        assert {(row.person, row.title, row.device) for row in rows} == {
+            ("LAP", "shot", each.name) for each in lab.devices
+        }
+        assert not await usage(pad, "person")
+
+    in_lab(test)
