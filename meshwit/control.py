@@ -7,6 +7,7 @@ fail, such as when it needs a local peer and none is running. Returned strings a
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
 from pathlib import Path
@@ -23,6 +24,8 @@ from meshwit.lang.syntax.formatter import format_source
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import (
+    DeviceLimits,
+    DeviceLimitsView,
     Finding,
     InviteKind,
     InviteView,
@@ -36,6 +39,7 @@ from meshwit.peer.control.views import (
     UsageField,
     UsageQuery,
     UsageRow,
+    When,
 )
 from meshwit.plugins.discovery import installed
 
@@ -102,6 +106,21 @@ def limit(slots: int) -> str:
     if slots < 1:
         raise ValueError("slots must be at least 1; `rest` gives none to others")
     return running_peer().limit(slots)
+
+
+def device(
+    name: str = "",
+    *,
+    hours: str | None = None,
+    cores: int | None = None,
+    memory_bytes: int | None = None,
+    when: When | None = None,
+    rest_s: float | None = None,
+) -> DeviceLimitsView:
+    """Get or change the limits of one of your devices, by default this one. `"always"` and 0 lift a limit."""
+    rests_until = rest_s and time.time() + rest_s
+    limits = DeviceLimits(hours=hours, cores=cores, memory_bytes=memory_bytes, when=when, rests_until=rests_until)
+    return running_peer().limit_device(name, limits)
 
 
 def invite(

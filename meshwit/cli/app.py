@@ -61,6 +61,7 @@ COMMANDS = {
     "down": "Stop the peer of this device.",
     "rest": "Stop taking work from other devices for an hour.",
     "limit": "Let this device run fewer tasks at the same time.",
+    "device": "Set working hours, cores and memory of your devices.",
     "peers": "List the peers of the mesh.",
     "peer": "Show all details of one peer.",
     "people": "List, invite, change and remove people.",

@@ -52,6 +52,7 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
         guest: name of a guest without a device, for whom that peer submitted it.
         interactive: it is a Python program's calls, which run beside the owner's first job instead of queueing.
         name: of the job in its script, or of the program.
+        part_of: for the later streams of a program, the id under which all of them are listed.
     """
 
     device: str
@@ -61,3 +62,4 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     guest: str = ""
     interactive: bool = False
     name: str = ""
+    part_of: str = ""

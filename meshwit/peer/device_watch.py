@@ -8,14 +8,17 @@ import itertools
 import logging
 import time
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 import meshwit
+from meshwit.bench import work_permission
 from meshwit.bench.load import DeviceLoad, probe_load
 from meshwit.bench.work_permission import When, may_work
+from meshwit.peer.control.views import DeviceLimits
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.mesh import profile
@@ -25,11 +28,15 @@ from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile
 from meshwit.peer.mesh.saved_state import load_state, save_state
+from meshwit.peer.people.working_hours import WorkingHours
 from meshwit.peer.trust.profile_marks import UNREACHABLE_FILE
 from meshwit.plugins.packages import ControllerPackage, advertised_version, package_of
+from meshwit.system import SYSTEM
 
 LOOK_EVERY_S: Final = 3.0
 """Load polling interval. Lower costs an idle peer CPU; higher makes the published load staler."""
+OWNER_EVERY_S: Final = 0.25
+"""Interval for noticing the owner's return, while the device works only because it is idle."""
 ADDRESSES_EVERY_S: Final = 1.0
 """Address polling interval. If higher, work stalls longer after the device moves."""
 
@@ -65,6 +72,19 @@ class DeviceWatch:
         self._events = events
         self._folder = folder
         self._rests_until = load_state(folder).rests_until
+        self._limits = DeviceLimits()
+        self._is_resting = False
+
+    def apply(self, limits: DeviceLimits) -> None:
+        """Put the owner's limits into force."""
+        before, self._limits = self._limits, limits
+        self._when = self._benchmarks.when = limits.when or self._when
+        self._rests_until = self._rests_until if limits.rests_until is None else limits.rests_until
+        saved = msgspec.structs.replace(load_state(self._folder), when=self._when, rests_until=self._rests_until)
+        save_state(self._folder, saved)
+        self._own.change(when=self._when)
+        self._engine.services.worker_service.limit_memory(limits.memory_bytes or 0)
+        self.limit(self._own.profile.slots if limits.cores == before.cores else limits.cores or self._engine.workers)
 
     def rest(self, seconds: float) -> str:
         """Stop working for other devices for this long; 0 resumes. Returns a message."""
@@ -99,9 +119,18 @@ class DeviceWatch:
         for look in itertools.count(1):
             self._look_at_load(await asyncio.to_thread(probe_load))  # each system call waits for busy threads
             await self._events.check_disk()
-            await asyncio.sleep(LOOK_EVERY_S)
+            await self._sleep_until_next_look()
             if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and refresh_packages(self._own, packages):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
+
+    async def _sleep_until_next_look(self) -> None:
+        """Sleep, but not past the owner's return or the turn of a minute, at which working hours may end."""
+        due = time.monotonic() + min(LOOK_EVERY_S, 60.01 - time.time() % 60)
+        while self._when == "idle" and not self._is_resting and time.monotonic() + OWNER_EVERY_S < due:
+            await asyncio.sleep(OWNER_EVERY_S)
+            if (await asyncio.to_thread(SYSTEM.input_idle_s) or 0.0) < work_permission.IDLE_AFTER_S:
+                return
+        await asyncio.sleep(due - time.monotonic())
 
     async def _watch_addresses(self) -> None:
         """Watch addresses, and close links from those that disappear."""
@@ -122,14 +151,20 @@ class DeviceWatch:
                 self._contact.moved(hosts)
 
     def _look_at_load(self, load: DeviceLoad) -> None:
-        own_rest = self._own_rest()
+        hours = self._limits.hours or "always"
+        off_hours = "" if datetime.now() in WorkingHours(hours) else f"is outside its working hours ({hours})"
+        own_rest = self._own_rest() or off_hours
         estimate = load
         if not load.load_known:  # at least do not measure beside this peer's own tasks
             running = self._own.profile.slots - self._engine.services.free_slots
             estimate = msgspec.structs.replace(load, busy_cores=running)
         self._benchmarks.update_load(None if own_rest else estimate)
         resting = own_rest or may_work(self._when, load)
+        self._is_resting = bool(resting)
         self._engine.rest(bool(resting))
+        is_in_use = self._when == "idle" and load.idle_s is not None and may_work("idle", load)
+        if off_hours or is_in_use:
+            self._engine.services.worker_service.give_way()
         found = LoadProfile(
             free_slots=0 if resting else self._engine.services.free_slots,
             busy_cores=round(load.busy_cores, 1),

@@ -32,6 +32,7 @@ from meshwit.model.job_options import JobTicket
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.views import DeviceLimits, PeerView
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.device_watch import DeviceWatch, refresh_addresses
 from meshwit.peer.jobs.job_requests import JobRequests
@@ -60,6 +61,7 @@ from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.protocol_violations import ProtocolViolations
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
+from meshwit.peer.people.device_limits import OwnerLimits
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.policy.roles import Right
@@ -101,6 +103,7 @@ class Parts:
     jobs: JobRequests
     device_watch: DeviceWatch
     access: PublicAccess
+    limits: OwnerLimits
 
     def __init__(
         self,
@@ -244,6 +247,24 @@ class Parts:
         if not needs_link or peer not in self.contact.traversal.statuses:
             return False
         return self.links.links[peer].send(Channel.DIRECTORY, datagram)
+
+    def start_limits(self, peers: Callable[[], list[PeerView]]) -> None:
+        """Apply the owner's limits from now on; `peers` lists the devices."""
+
+        def when_of(device: PeerId) -> str:
+            member = self.roster.member(device)
+            return member.when if member is not None else ""
+
+        def apply(limits: DeviceLimits) -> None:
+            self.when = limits.when or self.when
+            self.device_watch.apply(limits)
+
+        def owners_changed() -> None:
+            self.policy.refresh()
+            self.limits.refresh()
+
+        self.limits = OwnerLimits(self.bulletin, self.policy, self.is_own, peers, when_of, apply)
+        self.persons.on_owners = owners_changed
 
     def goodbye(self) -> None:
         """Tell all members that this peer stops."""

@@ -175,6 +175,7 @@ async def running_parts(
         await parts.start(jobs, [*place.contacts, *contacts, *local_peers])
         for work in (monitor.run(), scheduled.run(), jobs.report_waiting()):
             parts.spawn(work)
+        parts.start_limits(api.peers)
         if options.person and parts.persons.undecided:
             parts.persons.name_owner(options.person)
         parts.notices.happened(
@@ -187,7 +188,7 @@ async def running_parts(
             profile.folder,
             jobs=jobs,
             for_command=options.for_command,
-            routes=people_routes(parts.people, jobs),
+            routes=people_routes(parts.people, jobs, parts.limits),
             usage=monitor.usage,
         )
         await control.start()

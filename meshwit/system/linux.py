@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 else:
     ctypes, fcntl, mmap, socket = map(lazy_module, ("ctypes", "fcntl", "mmap", "socket"))
 
+_desktop = lazy_module("meshwit.system.linux_desktop")
+
 _MOUNT: Final = Path("/sys/fs/cgroup")
 _TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
 """Excludes ttyS and ttyUSB, which connect machines."""
@@ -65,8 +67,11 @@ class Linux(posix.Posix):
         return read_power(Path("/sys/class/power_supply"))
 
     def input_idle_s(self) -> float | None:
-        """Terminals record their last read to within 8 seconds. Graphical input is visible only within its session."""
+        """Terminals record their last read to within 8 seconds. A desktop answers only its own user."""
         with contextlib.suppress(OSError):
+            seconds: float | None = _desktop.DESKTOP.idle_s()
+            if seconds is not None:
+                return seconds
             if not graphical_session(Path("/run/systemd/sessions")):
                 return last_read_s((path for each in _TERMINALS for path in Path("/dev").glob(each)), time.time())
         return None

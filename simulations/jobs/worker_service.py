@@ -114,6 +114,8 @@ class SimulatedPool:
         """Drop items that are no longer needed."""
         self.processes.drop(batch_id, numbers)
 
+    abort = drop
+
     def wants_more(self) -> int:
         """Number of further batches that could run or be prefetched now."""
         return self.processes.wants_more()

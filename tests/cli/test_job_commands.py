@@ -270,13 +270,10 @@ def test_a_cancel_tells_of_a_submitter_that_may_have_gone_on(served, jobs, capsy
     assert ("laptop is unreachable, and may have continued alone" in capsys.readouterr().err) is (state == "dead")
 
 
-def test_what_has_ended_cannot_be_paused_resumed_or_cancelled(served, jobs):
+def test_what_has_ended_cannot_be_paused_or_cancelled(served, jobs):
     for command in (pause, cancel):
         with pytest.raises(CommandError, match="completed"):
             command("Other")
-    jobs.known = [JobView(id="a1b2c3", name="Main", state="cancelled")]
-    with pytest.raises(CommandError, match="it is cancelled"):
-        resume("Main")
 
     assert jobs.attached == []
 

@@ -27,6 +27,8 @@ from meshwit.client.each.printing import say
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.task_errors import StreamEndedError
+from meshwit.lazy import lazy_module
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.programs.caller_folder import CommandOptions
 
@@ -126,6 +128,7 @@ def each(
     ] = None,
     here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,
     detach: Annotated[bool, Option("--detach", help="Print the job's id, and continue in the background.")] = False,
+    queue: JobOptions = NO_OPTIONS,
     implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
 ) -> None:
     """Run a program once per input, on all devices, with the syntax of GNU parallel.
@@ -168,9 +171,20 @@ def each(
         if dry_run:
             job.list_commands()
             return
-        streams = job_streams(given.text, options, Placement(requires, needed, duplicates=duplicates), say, here=here)
-        if background:
-            detaching.announce(background, streams.stream(at_home=in_place).id)
+        streams = job_streams(
+            given.text, options, Placement(requires, needed, duplicates=duplicates, queue=queue), say, here=here
+        )
+
+        def announce(message: str = "") -> None:
+            if message:
+                say(message)
+            if background:
+                detaching.announce(background, streams.stream(at_home=in_place or queue.is_scheduled).id)
+
+        if queue.is_scheduled:
+            lazy_module("meshwit.client.each.waiting").await_start(queue, streams, announce)
+        else:
+            announce()
         with Interrupts() as interrupts:
             job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
         if interrupts.count:

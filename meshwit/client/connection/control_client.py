@@ -32,6 +32,8 @@ from meshwit.peer.control.api import (
 )
 from meshwit.peer.control.runtime_file import RuntimeFile
 from meshwit.peer.control.views import (
+    DeviceLimits,
+    DeviceLimitsView,
     May,
     PersonChange,
     PersonView,
@@ -152,6 +154,16 @@ class ControlClient:
     def limit(self, slots: int) -> str:
         """Limit the number of concurrent tasks."""
         return self._post("limit", {"slots": slots}, str)
+
+    def device_limits(self) -> list[DeviceLimitsView]:
+        """The limits of the owner's devices."""
+        return self._get("devices", list[DeviceLimitsView])
+
+    def limit_device(self, name: str, limits: DeviceLimits) -> DeviceLimitsView:
+        """Change the limits of one of the owner's devices; an empty name means this one."""
+        return self._post(
+            "devices/set", {"name": name, "limits": msgspec.to_builtins(limits)}, DeviceLimitsView, LONG_TIMEOUT_S
+        )
 
     def bench(self) -> PeerView:
         """Measure the device now."""

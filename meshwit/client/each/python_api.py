@@ -17,6 +17,7 @@ from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
+from meshwit.model.job_options import JobOptions
 from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
 from meshwit.programs.templates import Template
@@ -38,6 +39,8 @@ def each(
     duplicates: bool = False,
     requires: str = "",
     here: bool = False,
+    title: str = "",
+    priority: int = 0,
     on_row: Callable[[dict[str, Any]], object] = lambda _: None,
     **resources: Any,
 ) -> list[dict[str, Any]]:
@@ -81,7 +84,9 @@ def each(
     options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout)
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
-    placement = Placement(requires, parse_resources(**resources), duplicates=duplicates)
+    placement = Placement(
+        requires, parse_resources(**resources), duplicates=duplicates, queue=JobOptions(title, priority)
+    )
     streams = job_streams(text, options, placement, log_warning, here=here)
     rows: dict[int, dict[str, Any]] = {}
 

@@ -14,6 +14,7 @@ from meshwit.codec import Codec
 from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.lazy import lazy_module
 from meshwit.model.job_environment import current_environment
+from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.protocol.calling_program import CallingProgram
 
@@ -35,12 +36,14 @@ class Placement(NamedTuple):
     Attributes:
         program: devices without it are left out.
         duplicates: a slow run may start again on a faster device.
+        queue: the job's place in the queue; None runs it beside its owner's first job.
     """
 
     requires: str = ""
     resources: Resources = Resources()
     program: str = ""
     duplicates: bool = False
+    queue: JobOptions | None = None
 
 
 class RunStreams:
@@ -84,7 +87,7 @@ class RunStreams:
                 stream.wait(timeout_s=10)
 
     def _open(self, at_home: bool) -> Stream:
-        requires, resources, program, duplicates = self._placement
+        requires, resources, program, duplicates, queue = self._placement
         if self.peer is None:
             stream = session.stream(ACTIVITY, requires=requires, calling=self._calling, **resources.keywords())
             stream.on_event = self._show
@@ -94,7 +97,12 @@ class RunStreams:
             devices = f"{devices} or home"  # the shell reports a missing program
         requires = " and ".join(f"({each})" for each in (requires, "home" if at_home else devices) if each)
         asked = job_messages.OpenStream(
-            activity=ACTIVITY, requires=requires, resources=resources, calling=self._calling, duplicates=duplicates
+            activity=ACTIVITY,
+            requires=requires,
+            resources=resources,
+            calling=self._calling,
+            duplicates=duplicates,
+            queue=queue,
         )
         on_event = (lambda _: None) if at_home else self._show
         return remote_streams.open_stream(self.peer, asked, Codec([self.store.wire_type()]), on_event)

@@ -133,6 +133,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
         retries: number of retries for a failed task.
         resources: of each task. Release 0.1.0 has only `cores` and `memory_bytes`.
         calling: the program that opens it, whose place the worker processes of this device take.
+        queue: makes it queue like a script job, with that title and priority.
     """
 
     activity: str
@@ -143,6 +144,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     memory_bytes: int = 0
     resources: Resources | None = None
     calling: CallingProgram | None = None
+    queue: JobOptions | None = None
     duplicates: bool = False
 
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Literal, Protocol
+from typing import Protocol
 
 import msgspec
 
 from meshwit.peer.control.api import PeerApi
+from meshwit.peer.control.views import When
 from meshwit.system.sandbox.policy import SandboxLimits
-
-When = Literal["always", "idle", "plugged-in", "never"]
 
 
 class UpOptions(msgspec.Struct, frozen=True, kw_only=True):

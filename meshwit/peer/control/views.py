@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import datetime
 import re
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -16,6 +16,7 @@ from meshwit.bench.sizes import rough_size
 InviteKind = Literal["code", "token"]
 RoleName = Literal["admin", "member", "guest", "viewer"]
 UsageField = Literal["person", "job", "day", "device"]
+When = Literal["always", "idle", "plugged-in", "never"]
 May = Literal["look", "steer", "all"]
 """A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
@@ -343,6 +344,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         submitter_id: id of the peer to which it was submitted; empty from older releases.
         guest: name of the guest without a device who submitted it.
         may_steer: this device may pause, resume, cancel and change it.
+        interactive: it runs beside its owner's first job instead of queueing.
         has_tasks: its script is waiting for tasks.
         slots: its tasks that are running.
         waiting: why none are; empty if it does not wait.
@@ -378,10 +380,40 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     submitter_id: str = ""
     guest: str = ""
     may_steer: bool = True
+    interactive: bool = False
     has_tasks: bool = False
     slots: int = 0
     waiting: str = ""
     starts_at: float | None = None
+    note: str = ""
+
+
+class DeviceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """New limits for a device; None keeps one.
+
+    Attributes:
+        hours: when it works for others, by its own clock: `mon-fri 18:00-08:00; sat,sun`, or `always`.
+        cores, memory_bytes: what tasks may use; 0 for all.
+        rests_until: it does not work for others before this time, in seconds since 1970.
+    """
+
+    hours: Annotated[str, msgspec.Meta(max_length=150)] | None = None
+    cores: Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None = None
+    memory_bytes: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
+    when: When | None = None
+    rests_until: Annotated[float, msgspec.Meta(ge=0, le=2**33)] | None = None
+
+
+class DeviceLimitsView(msgspec.Struct, frozen=True, kw_only=True):
+    """The `DeviceLimits` of one of the owner's devices. `applied` is False until that device has confirmed them."""
+
+    id: str = ""
+    name: str = ""
+    hours: str = "always"
+    cores: int = 0
+    memory_bytes: int = 0
+    when: str = "always"
+    applied: bool = True
     note: str = ""
 
 

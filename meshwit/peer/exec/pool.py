@@ -312,6 +312,11 @@ class WorkerPool:
         if batch is not None:
             self._perform(self._core.drop(batch_id, batch.positions_of(numbers)))
 
+    def abort(self, batch_id: int, numbers: Iterable[int]) -> None:
+        """`drop` all items of a batch, and kill the running one at once."""
+        self.drop(batch_id, numbers)
+        self._perform(self._core.kill_running(batch_id, self._loop.time()))
+
     def cancel(self, step_id: int) -> None:
         """Drop a step and its batches: nothing more is delivered, and running tasks are killed with all processes that
         they started."""

@@ -171,6 +171,14 @@ class PoolCore:
             self._dispatch.recall_all(batch_id, positions, effects)
         return effects
 
+    def kill_running(self, batch_id: int, now: float) -> list[Effect]:
+        """Kill the worker processes that run a batch whose positions are all dropped."""
+        effects: list[Effect] = []
+        for slot in self._slots:
+            if slot.running is not None and slot.running.batch_id == batch_id:
+                self._kill(slot, now, effects, blameless=True)
+        return effects
+
     def cancel(self, step_id: int, now: float, unbegun: Collection[int] = ()) -> list[Effect]:
         """Drop a step with all its batches and deliver nothing more; worker processes busy with it are killed.
 

@@ -192,6 +192,8 @@ class JobRequests:
     ) -> LedStream:
         """Lead a new stream."""
         self._check_takes_work()
+        if asked.queue is not None:
+            asked.queue.check()
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
         self.engine.mesh.need_rates([task.activity.name])
         resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
@@ -202,7 +204,9 @@ class JobRequests:
             roots=(),
             calling=asked.calling,
         )
-        assert isinstance(job.leader, StreamLeader)
+        assert isinstance(job.leader, StreamLeader) and job.ticket is not None
+        if (queue := asked.queue) is not None:
+            job.ticket = JobTicket(self.engine.me, job.started, queue.title, queue.priority, name=job.ticket.name)
         stream = LedStream(self.engine.leader_service, job, job.leader)
 
         def tell(event: JobEvent) -> None:

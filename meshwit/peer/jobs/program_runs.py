@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from meshwit import events
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
 from meshwit.peer.leader.progress.job_feed import JobFeed
@@ -30,6 +31,7 @@ class ProgramRun:
     def __init__(self, job: RunningJob, name: str) -> None:
         self.id = job.id
         self.name = name
+        self.ticket = job.ticket or JobTicket("", interactive=True)
         self.started = job.started
         self.ended_at = 0.0
         self.is_cut = False
@@ -45,6 +47,8 @@ class ProgramRun:
         self.open[job.id] = job
         self.is_whole = True
         job.shown = self.feed
+        if job.ticket is not None:
+            job.ticket = msgspec.structs.replace(self.ticket, part_of=self.id)
         self.feed.log.drop_end()
         late_s = job.started - self.started
 
@@ -92,6 +96,9 @@ class ProgramRun:
             total=sum(each.total for each in self.progress.values()),
             failed=sum(each.failed for each in self.progress.values()),
             leader=leader, submitter=leader, peers=dict(peers), program=True,
+            submitter_id=self.ticket.device, title=self.ticket.title, priority=self.ticket.priority,
+            interactive=self.ticket.interactive,
+            has_tasks=any(each.done < each.total for job, each in self.progress.items() if job in self.open),
         )  # fmt: skip
 
 
@@ -117,8 +124,8 @@ class ProgramRuns:
             del self._runs[key]
 
     def views(self, leader: str) -> list[JobView]:
-        """Views of the runs that have made a call."""
-        return [run.view(leader) for run in self._runs.values() if run.progress]
+        """Views of the runs that have made a call, or are in the queue."""
+        return [run.view(leader) for run in self._runs.values() if run.progress or run.ticket.submitted_at]
 
     def ended(self, id: str) -> ProgramRun | None:
         """The run with this id, if it is over."""

@@ -66,7 +66,7 @@ class BenchmarkService:
         self, tell: Tell, when: When, capabilities: Callable[[], Mapping[str, object]], folder: Path | None = None
     ) -> None:
         self._notify = tell
-        self._when = when
+        self.when = when
         self._capabilities = capabilities
         self._folder = folder or default_folder()
         self._registry = installed()
@@ -168,7 +168,7 @@ class BenchmarkService:
 
     async def _refresh_scores(self) -> None:
         """Measures the scores again if they are outdated; also announces newer ones that another process measured."""
-        if self._load is None or may_work(self._when, self._load):
+        if self._load is None or may_work(self.when, self._load):
             return
         async with self._device():
             fingerprint = (await asyncio.to_thread(hardware)).fingerprint
@@ -207,7 +207,7 @@ class BenchmarkService:
         asked, self._asked = list(self._asked), {}
         self._queue.add(book.needed(asked, self._capabilities()), now)
         first = self._queue.first()
-        if first is None or self._load is None or may_work(self._when, self._load):
+        if first is None or self._load is None or may_work(self.when, self._load):
             self._waiting_since = None
             return None
         if self._waiting_since is None:

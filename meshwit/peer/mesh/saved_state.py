@@ -12,9 +12,10 @@ from typing import Annotated, Final
 
 import msgspec
 
-from meshwit.peer.control.options import UpOptions, When
+from meshwit.peer.control.options import UpOptions
 from meshwit.peer.control.runtime_file import FILE_NAME as CONTROL_FILE
 from meshwit.peer.control.runtime_file import profile_folders
+from meshwit.peer.control.views import When
 from meshwit.peer.mesh.profile import ForgottenProfile, decode
 from meshwit.peer.trust.certificates import clean_name
 from meshwit.peer.trust.errors import TrustError

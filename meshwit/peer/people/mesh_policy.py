@@ -127,6 +127,7 @@ class MeshPolicy(JobPolicy):
 
     def current(self, job: str, ticket: JobTicket) -> JobTicket:
         """See `JobPolicy`."""
+        job = ticket.part_of or job
         if not self._board.has(f"job:{job}"):
             return ticket
         changed = self.amendment(job, ticket)

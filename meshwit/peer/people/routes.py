@@ -6,7 +6,8 @@ import msgspec
 from starlette.routing import BaseRoute
 
 from meshwit.peer.control.json_routes import get_route, job_route, post_route
-from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
+from meshwit.peer.control.views import DeviceLimits, JobEdit, PersonChange, UsageQuery
+from meshwit.peer.people.device_limits import OwnerLimits
 from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.queue.queued_jobs import QueuedJobs
 from meshwit.peer.queue.work_monitor import WorkMonitor
@@ -16,7 +17,12 @@ class _Person(msgspec.Struct):
     name: str
 
 
-def people_routes(people: PeopleService, jobs: QueuedJobs) -> list[BaseRoute]:
+class _Device(msgspec.Struct, forbid_unknown_fields=True):
+    name: str = ""
+    limits: DeviceLimits = DeviceLimits()
+
+
+def people_routes(people: PeopleService, jobs: QueuedJobs, limits: OwnerLimits) -> list[BaseRoute]:
     """The routes that only a peer in a mesh has."""
     return [
         get_route("people", PeopleService.people, people.people),
@@ -25,4 +31,6 @@ def people_routes(people: PeopleService, jobs: QueuedJobs) -> list[BaseRoute]:
         get_route("queue", QueuedJobs.queue, jobs.queue),
         job_route("edit", JobEdit, QueuedJobs.edit, jobs.edit),
         post_route("usage", UsageQuery, WorkMonitor.usage, jobs.monitor.usage),
+        get_route("devices", OwnerLimits.views, limits.views),
+        post_route("devices/set", _Device, OwnerLimits.change, lambda asked: limits.change(asked.name, asked.limits)),
     ]

@@ -66,7 +66,7 @@ class QueuedJobs(JobRequests):
         owner = self._policy.owner_of(JobTicket(self.engine.me, guest=asked.guest)).id
         async with self._guest_turn:
             own = [job for job in await self.jobs() if job.owner_id == owner and asked.guest in ("", job.guest)]
-            if sum(job.state in UNFINISHED and not job.program for job in own) >= GUEST_JOBS_MAX:
+            if sum(job.state in UNFINISHED and not job.interactive for job in own) >= GUEST_JOBS_MAX:
                 raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs", "wait for one, or cancel it")
             return await super().submit(asked, on_event)
 
@@ -95,8 +95,8 @@ class QueuedJobs(JobRequests):
             raise PeerError(f"`{name}` may be any of these jobs: {among}" if found else f"there is no job `{name}`")
         job = found[0]
         plan = self.scheduled.timetable.plans.get(job.id)
-        if job.program or (plan is not None and plan.times.weekdays):
-            raise PeerError("a job cannot wait for a Python program or for a repeating job")
+        if plan is not None and plan.times.weekdays:
+            raise PeerError("a job cannot wait for a repeating job")
         if job.state in ("failed", "cancelled"):
             raise PeerError(f"the job {job.id} is {job.state}", f"continue it first: meshwit resume {job.id}")
         return job.id if job.state in UNFINISHED else ""
@@ -199,7 +199,7 @@ class QueuedJobs(JobRequests):
         except ValueError as error:
             raise PeerError(str(error)) from None
         view = await self._view(job)
-        if view.program and asked.priority is not None:
+        if view.interactive and asked.priority is not None:
             raise PeerError("the calls of a Python program do not queue, so they have no priority")
         changes = {name: value for name, value in msgspec.structs.asdict(asked).items() if value is not None}
         await self._amend(job, JobTicket(view.submitter_id), "change", changes)

@@ -7,12 +7,11 @@ import secrets
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.job_environment import CallerEnvironment
@@ -29,11 +28,7 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.queue.start_times import StartTimes, parse_start_times
 from meshwit.peer.queue.timetable import LATE_S, HoldPlan, JobPlan, ReleasePlan, StartRun, Timetable
 from meshwit.peer.replication.records import JobSpec
-
-if TYPE_CHECKING:
-    import tzlocal
-else:
-    tzlocal = lazy_module("tzlocal")
+from meshwit.peer.system.time_zone import local_zone
 
 TICK_S: Final = 1.0
 SEND_WITHIN_S: Final = 20.0
@@ -90,7 +85,7 @@ class ScheduledJobs:
         try:
             times = StartTimes(time.time())
             if options.at or options.every:
-                times = parse_start_times(options.at, options.every, await asyncio.to_thread(_local_zone), time.time())
+                times = parse_start_times(options.at, options.every, await asyncio.to_thread(local_zone), time.time())
             payload = msgspec.msgpack.encode(_Payload(spec, list(map(bytes, buffers)), list(map(str, roots))))
             blob = await asyncio.to_thread(self._engine.services.blobs.put, payload)
             keepers = 1 if uses_files else 1 + spec.standbys
@@ -192,7 +187,8 @@ class ScheduledJobs:
         """Announce the completion of the job that a plan waits for, and report missed runs to its owner."""
         if awaited := self.timetable.awaited(name):
             tracked = self._replicated.replication.core.jobs.get(awaited)
-            if tracked is not None and tracked.outcome is JobState.COMPLETED:
+            program = self._engine.services.known_jobs.programs.ended(awaited)
+            if (tracked and tracked.outcome is JobState.COMPLETED) or (program and not program.is_cut):
                 self.timetable.completed(awaited, time.time())
         ticket, delay = self.timetable.plans[name].ticket, self.delay_of(name)
         if delay not in self._reported.get(name, "") and self._policy.owns(self._engine.me, ticket):
@@ -260,13 +256,6 @@ class ScheduledJobs:
         ]
         if error := await self._engine.services.blobs.fetch(blobs, holders):
             raise PeerError(f"the files of the scheduled job are not available: {error}")
-
-
-def _local_zone() -> str:
-    try:
-        return tzlocal.get_localzone_name() or ("" if time.timezone or time.daylight else "UTC")
-    except (LookupError, ValueError, OSError):
-        return ""
 
 
 def _local(moment: float) -> str:

@@ -45,7 +45,7 @@ def with_waiting(jobs: Sequence[JobView], slots_max: Mapping[str, int], busy_slo
                 sum(each.slots for each in running if each.owner_id == job.owner_id),
                 slots_max.get(job.owner_id),
             )
-            if any(each.slots for each in ahead):
+            if not job.interactive and any(each.slots for each in ahead):
                 more = f" and {count_text(len(ahead) - 1, 'other job')}" if len(ahead) > 1 else ""
                 reason, wait_s = (
                     f"behind {ahead[-1].title or ahead[-1].name}{more} of {job.owner}",
@@ -60,7 +60,7 @@ def with_waiting(jobs: Sequence[JobView], slots_max: Mapping[str, int], busy_slo
             explained[job.id] = msgspec.structs.replace(
                 job, waiting=reason, starts_at=None if wait_s is None else now + wait_s
             )
-        if not job.program:
+        if not job.interactive:
             ahead.append(job)
     return [explained.get(job.id, job) for job in jobs]
 

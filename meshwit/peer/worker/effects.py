@@ -70,6 +70,8 @@ class ForgetItems(msgspec.Struct, frozen=True):
 
     number: int
     items: Sequence[int]
+    at_once: bool = False
+    """Kill a running task even if it may be about to end."""
 
 
 class EndPoolStep(msgspec.Struct, frozen=True):

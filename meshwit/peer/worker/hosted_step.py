@@ -51,7 +51,7 @@ class RunningBatch:
         number: the leader's number of the batch.
         begun: a worker process has it.
         settled: items of which nothing more will come; noted for replicated and counted steps only.
-        wanted: False if a new leader adopted the step without this batch.
+        wanted: False if a new leader adopted the step without this batch, or the device gave way.
     """
 
     __slots__ = ("begun", "gpus", "is_recalled", "items", "number", "settled", "wanted")

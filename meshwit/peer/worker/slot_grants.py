@@ -179,7 +179,7 @@ class SlotGrants:
             person = self.policy.owner_of(ticket)
             step.person, people[person.id] = person.id, person
             queues.setdefault(person.id, []).append((step, ticket))
-            rivals.add((person.id, step.opened.job if ticket.submitted_at else ""))
+            rivals.add((person.id, (ticket.part_of or step.opened.job) if ticket.submitted_at else ""))
         for queue in queues.values():
             oldest = min((ticket.submitted_at for _, ticket in queue if ticket.submitted_at), default=0.0)
             places = {

@@ -373,6 +373,26 @@ class TaskHost:
         step.queue.clear()
         return self.recalled(step.number, items, now) if items else []
 
+    def give_way(self, now: float) -> list[Effect]:
+        """Kill the tasks of the steps that this device rests for, and return their items, which is not a failure.
+
+        Tasks that must not run twice are left to finish.
+        """
+        for step in [each for each in self._all() if self.slot_grants.rests_for(each) and not each.opened.once]:
+            if step.orphaned_at is not None:
+                if step.busy:
+                    self._drop(step, cancel=True)
+                continue
+            returned = [item for waiting in step.queue for item in waiting.batch.items.numbers]
+            step.queue.clear()
+            for number, batch in step.running.items():
+                returned += batch.unsettled() if batch.wanted else ()
+                batch.settled.update(batch.items)
+                batch.wanted = False
+                self._effects.append(ForgetItems(number, batch.items, at_once=True))
+            self._effects += self.recalled(step.number, returned, now) if returned else []
+        return self._take_effects()
+
     def limit(self, slots: int, now: float) -> list[Effect]:
         """Limit the number of concurrent tasks."""
         self.slot_grants.limit(slots)

@@ -111,6 +111,7 @@ class WorkerService:
         self._policy = self.host.slot_grants.policy = policy or JobPolicy()
         self.meter: UsageMeter | None = None
         """Set by a peer that accounts for usage."""
+        self._memory_limit = 0
         self._me = me
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
@@ -233,6 +234,24 @@ class WorkerService:
         self.feed()
         return self.host.slot_grants.slots
 
+    def limit_memory(self, memory_bytes: int) -> None:
+        """Limit the memory of the tasks of later steps; 0 lifts the limit."""
+        self._memory_limit = memory_bytes
+        whole = self.pools.shared.memory_max_bytes
+        self.host.slot_grants.memory_bytes = min(memory_bytes or whole, whole)
+
+    def _memory_max(self, leader: PeerId, opened: OpenStep) -> int | None:
+        """The memory at which a task is killed: under a limit, what it declares or its cores' part of the limit."""
+        if not self._memory_limit or leader == self._me:
+            return opened.memory_max_bytes
+        part = max(opened.memory_bytes, self._memory_limit * max(1, opened.cores) // self.host.slot_grants.slots)
+        return min(part, opened.memory_max_bytes or self.pools.shared.memory_max_bytes)
+
+    def give_way(self) -> None:
+        """While resting, stop the tasks of other devices now, and return their items."""
+        self._perform(self.host.give_way(self._loop.time()))
+        self.feed()
+
     def beat(self) -> None:
         """Send heartbeats to leaders and redistribute the slots."""
         leaders = self.host.leaders()
@@ -289,6 +308,8 @@ class WorkerService:
                     self._spawn(self._fetch_blobs(effect))
                 case do.RecallFromPool():
                     self._recall(effect)
+                case do.ForgetItems(number=number, items=items, at_once=True):
+                    self.pools.pool_of(number).abort(number, items)
                 case do.ForgetItems(number=number, items=items):
                     self.pools.pool_of(number).drop(number, items)
                 case do.EndPoolStep(number=number, cancel=cancel, replace=replace):
@@ -359,7 +380,7 @@ class WorkerService:
                 program.fields,
                 make_pool,
                 timeout_s=timeout_s,
-                memory_max_bytes=opened.memory_max_bytes,
+                memory_max_bytes=self._memory_max(effect.leader, opened),
                 once=opened.once,
                 tenant=tenant,
                 tasks_max=program.tasks_max,
@@ -436,7 +457,7 @@ class WorkerService:
     def _begun(self, number: int) -> None:
         if self.meter is not None and (step := self.host.hosted(self._step_of.get(number, 0))) is not None:
             ticket = self._policy.ticket_from(step.leader, step.opened.job, step.opened.ticket)
-            self.meter.start(number, step.opened.job, ticket, step.cores, self._loop.time())
+            self.meter.start(number, ticket.part_of or step.opened.job, ticket, step.cores, self._loop.time())
         self._begun_lately[number] = None
         if self._begun_timer is None:
             self._begun_timer = self._loop.call_later(BEGUN_AFTER_S, self._report_begun)
