@@ -20,7 +20,8 @@ PROGRAM: Final = "program."
 FINDS_PROGRAMS: Final = "programs"
 """Capability of a device that looks programs up on request."""
 _OURS: Final = frozenset({
-    "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "home", "sandbox", "runs_code", "blender",
+    "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "home", "sandbox", "runs_code",
+    "blender",
 })  # fmt: skip
 
 
