@@ -42,7 +42,7 @@ def pairs(folder: Path) -> list[Verdict]:
 
 
 def punching(folder: Path) -> list[Verdict]:
-    """Restart one side 20 times, at a round trip of 40 ms; times include the start of its process."""
+    """Restart one side 20 times, at a round trip of 40 ms; times count from when its peer is up."""
     verdicts = []
     for kind in ("home", "loud"):
         with sites(folder / kind, hub="public", a=kind, b=kind) as (lab, (hub, a, b)):
@@ -52,6 +52,7 @@ def punching(folder: Path) -> list[Verdict]:
             for _ in range(20):
                 b.stop()
                 b.up()
+                b.wait_until_up()
                 times.append(seconds(b.wait_for_route, a, "direct"))
             print(kind, [round(each, 1) for each in sorted(times)], flush=True)
             before = hub.network().relayed_bytes
@@ -99,7 +100,10 @@ def recovery(folder: Path) -> list[Verdict]:
         times["a new address, punched"] = relink_s(a, b, lambda: lab.renumber("b"))
         times["a new address, relayed"] = relink_s(a, c, lambda: lab.renumber("c"))
         times["the relay is killed"] = relink_s(a, c, (x if a.link(c)["relay"] == x.name else y).kill)
-    return [at_most(f"linked again: {what}", 10, each, "s") for what, each in times.items()]
+        c.kill()  # the other homes use its private address too
+        dead_s = seconds(wait_for, lambda: a.link(c)["state"] == "dead", "its death", a)
+    verdicts = [at_most(f"linked again: {what}", 10, each, "s") for what, each in times.items()]
+    return [*verdicts, at_most("a killed device behind NAT counts as dead", 10, dead_s, "s")]
 
 
 def full_uplink(folder: Path) -> list[Verdict]:

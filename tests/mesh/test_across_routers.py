@@ -157,3 +157,21 @@ def test_a_relay_passes_on_a_join_that_its_role_cannot_grant(tmp_path):
         b.up("--invite", a.token())
         a.wait_for_route(b, "relayed")
         assert "b1 is passed on" in hub.said() and "b1 is admitted" in a.said()
+
+
+def test_a_job_outlives_its_relay_and_then_its_leader(tmp_path):
+    with sites(tmp_path, x="public", y="public", a="symmetric", b="office") as (_, (x, y, a, b)):
+        meet_at(x, [a, b], "--when", "never")
+        a.wait_for_route(b, "relayed")
+        y.up("--invite", x.token(), "--when", "never")
+        for each in (a, b):
+            each.wait_for_route(y, "direct")
+        notes = a.new_notes()
+        with notes.held_until_all_began(["a1", "b1"], a, b):
+            a.finish(a.start_work(notes, 20, "--detach"))
+            notes.wait_until(["a1", "b1"], 1, a, b)
+            x.kill()
+            wait_for(lambda: a.link(b)["relay"] == "y1", "the other relay", a, b)
+            wait_for(lambda: [job["standbys"] for job in b.get("jobs")] == [["b1"]], "b1 stands by", a, b)
+            a.kill()
+        wait_for(lambda: b.job_states() == {"completed"}, "the takeover", b)

@@ -132,7 +132,7 @@ class BlobFetch:
             for peer in self._site.linked_peers():
                 if not self._site.is_remote(peer) and peer not in self.sources:
                     self.add(peer, False, now, out)
-        changed = self.site_import.update(self.sources.live(now), now - self._progress_at)
+        changed = self.site_import.update(self.sources.live(now), self._progress_at, now)
         if changed:
             self._recount(now)
             self._plan_all(now, out)

@@ -191,9 +191,11 @@ class FetchSources(dict[PeerId, ChunkSource]):
 
     def stalled(self, now: float, progress_at: float) -> str:
         """A human-readable reason if the fetch has timed out; empty if it can still succeed."""
-        if now - self.heard_at > self._settings.unheard_s:
+        # An answer from another site can wait behind other data for long, and its link ends if the peer is gone.
+        is_queued = any(each.is_remote and not each.out and (each.whole or each.has is None) for each in self.values())
+        if not is_queued and now - self.heard_at > self._settings.unheard_s:
             return "no peer that has {blob} answers"
-        if self.lack_all and now - progress_at > self._settings.unheard_s:
+        if not is_queued and self.lack_all and now - progress_at > self._settings.unheard_s:
             return "no peer that answers has any part of {blob}"
         return "no peer sends the missing parts of {blob}" if now - progress_at > self._settings.stuck_s else ""
 

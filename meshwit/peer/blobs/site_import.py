@@ -32,12 +32,15 @@ class SiteImport:
         self.is_importing = False
         self._me = me
         self._has_stalled = False
+        self._offered_at = float("-inf")
 
-    def update(self, live: Sequence[ChunkSource], idle_s: float) -> bool:
-        """Decide again, given the usable sources and the time since the last progress; True if it changed."""
+    def update(self, live: Sequence[ChunkSource], progress_at: float, now: float) -> bool:
+        """Decide again, given the usable sources and the time of the last progress; True if it changed."""
         before = self.is_importing
         local = [each for each in live if not each.is_remote]
-        self._has_stalled |= not before and idle_s > STALLED_S
+        if not any(each.is_remote and each.has is not None for each in live):
+            self._offered_at = now  # importing here would be no quicker
+        self._has_stalled |= not before and now - max(progress_at, self._offered_at) > STALLED_S
         if len(local) == len(live) or self._has_stalled:
             self.is_importing = len(local) < len(live)
         elif before:

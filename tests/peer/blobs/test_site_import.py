@@ -33,3 +33,11 @@ def test_another_device_continues_the_import(failure):
         swarm.die(importer, noticed=failure == "noticed")
     swarm.run(have_all(hash, others))
     assert copies(hash, holder) < 1.3
+
+
+def test_answers_that_wait_behind_a_full_uplink_do_not_fail_the_fetch():
+    swarm, holder, home, hash = fetch_from_afar(6)
+    for each in home:
+        swarm._in_order[holder.id, each.id] = 40.0
+    swarm.run(have_all(hash, home))
+    assert copies(hash, holder) == 1

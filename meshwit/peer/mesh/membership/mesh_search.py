@@ -62,6 +62,8 @@ BROWSE_OPEN_S: Final = 0.7
 """Random extra time with `--open`, so that devices that start together do not all found a mesh."""
 INVITE_TRIES_S: Final = 60.0
 """Time for which a device with an invite looks for a member."""
+PUNCH_TURN_S: Final = 15.0
+"""Time for punching before the token's addresses are tried again."""
 ANSWER_S: Final = 3.5
 """Time for any of its addresses to accept a connection, before the user is told about NAT."""
 WHOSE_S: Final = 60.0
@@ -168,7 +170,7 @@ class MeshSearch:
                     return msgspec.structs.replace(self._joined(joined, issuer), contacts=(address, *joined.addresses))
             if self._member_added.is_set():
                 continue
-            if not is_explained and time.monotonic() - started >= ANSWER_S:
+            if not is_explained and time.monotonic() - started >= ASK_AGAIN_S:
                 is_explained, exchange = True, self._explain_silence(token)
             if exchange is None:
                 with suppress(TimeoutError):
@@ -225,7 +227,7 @@ class MeshSearch:
 
     async def _punch(self, address: Address) -> JoinStream:
         try:
-            async with asyncio.timeout(INVITE_TRIES_S):
+            async with asyncio.timeout(PUNCH_TURN_S):
                 stream = await self._links.raw.punch(address[1], address)
         except TimeoutError:
             raise LinkError("timeout", "the reply code was not used there, or a router's NAT changes ports") from None
