@@ -216,6 +216,7 @@ class JobEngine:
             open_store=None if settings.journal is None else partial(job_store.JobStore, settings.journal),
             past=None if settings.journal is None else past_jobs.PastJobs(settings.journal),
             find_file=self.blobs.find,
+            store=self.blobs,
             wall=time.time,
             functions=settings.functions,
             allow_pickle=settings.allow_pickle,

@@ -17,6 +17,7 @@ import mmap
 import operator
 import pickle
 import pkgutil
+import sys
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
@@ -30,7 +31,7 @@ from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.pycall.pickling.by_value import FUNCTIONS, dumps_by_value
+from meshwit.pycall.pickling.by_value import CALL_BEGINS, FUNCTIONS, dumps_by_value
 from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.native_paths import loads
@@ -113,6 +114,7 @@ def answer_of(
 def _called(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     function, arguments, named = loaded(call, buffers)
     function = function if code is None else function_of(code)
+    sys.audit(CALL_BEGINS, function, arguments)
     return function(*arguments, **named)
 
 

@@ -29,7 +29,7 @@ class ChangeSet:
     Args:
         seen: the folder as the run saw it.
         taken: the paths that concurrent runs have replaced; `apply` adds its own.
-        label: identifies the run in the names of conflicting files.
+        label: identifies the run in the names of conflicting files; None to make a conflict an error.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class ChangeSet:
         changes: Entries,
         seen: Mapping[bytes, PathEntry],
         taken: set[bytes],
-        label: str,
+        label: str | None,
     ) -> None:
         self._folder, self._store, self._changes = folder, store, changes
         self._seen, self._taken, self._label = seen, taken, label
@@ -136,6 +136,8 @@ class ChangeSet:
             self._undo.callback(target.unlink, missing_ok=True)
         elif is_current(seen, status) and path not in self._taken and not stat.S_ISDIR(status.st_mode):
             self._set_aside(path, keep_name=is_file)
+        elif self._label is None:
+            raise ValueError(f"{shown(path)} changed meanwhile")
         elif is_file and entry.kind is EntryKind.FILE and _has_content(target, status, entry, self._store):
             return
         else:
@@ -148,6 +150,8 @@ class ChangeSet:
 
     def _delete(self, path: bytes) -> None:
         status = self._status(path)
+        if self._label is None and not is_current(self._seen.get(path), status):
+            raise ValueError(f"{shown(path)} changed meanwhile")
         if status is None or stat.S_ISDIR(status.st_mode):
             return
         if is_current(self._seen.get(path), status):

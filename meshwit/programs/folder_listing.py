@@ -47,10 +47,10 @@ class FolderListing:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._is_ignored: Callable[[str], bool] = lambda _: False
+        self.is_ignored: Callable[[str], bool] = lambda _: False
         if (file := folder / IGNORE_FILE).exists():
             lines = decode_text(file.read_bytes(), "utf-8, windows-1252", IGNORE_FILE).splitlines()
-            self._is_ignored = _pathspec.GitIgnoreSpec.from_lines(lines).match_file
+            self.is_ignored = _pathspec.GitIgnoreSpec.from_lines(lines).match_file
 
     def children(self, path: str) -> Listing:
         """The entries of a folder that are not ignored. Raises OSError."""
@@ -59,9 +59,7 @@ class FolderListing:
         with os.scandir(self._folder / path) as entries:
             for entry in entries:
                 name = prefix + entry.name
-                if entry.name != CACHE_FOLDER and not self._is_ignored(
-                    name + "/" * entry.is_dir(follow_symlinks=False)
-                ):
+                if entry.name != CACHE_FOLDER and not self.is_ignored(name + "/" * entry.is_dir(follow_symlinks=False)):
                     with contextlib.suppress(FileNotFoundError):
                         found[name] = entry.stat(follow_symlinks=False)
         return dict(sorted(found.items()))

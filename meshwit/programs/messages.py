@@ -54,7 +54,7 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True):
     """The state of one path.
 
     Attributes:
-        content: the bytes of a file or the target of a link; None for a file to copy from `RunRequest.folder`.
+        content: the bytes of a file or the target of a link; None for a file whose content comes another way.
         modified_ns: 0 in a result for the current time, since the clocks of devices differ.
     """
 
@@ -63,6 +63,11 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True):
     mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)] = 0o755
     size: int = 0
     modified_ns: int = 0
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """Equal if the path has not changed."""
+        return self.kind, self.mode, self.size, self.modified_ns
 
 
 Entries: TypeAlias = dict[bytes, PathEntry]

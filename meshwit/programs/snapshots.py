@@ -6,13 +6,14 @@ layer, and so is each named folder and pattern. Single files are read for each r
 
 from __future__ import annotations
 
+import bisect
 import contextlib
 import glob
 import os
 import posixpath
 import stat
 import threading
-from collections import ChainMap, defaultdict
+from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -21,7 +22,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource, size_text
-from meshwit.programs.folder_listing import FolderListing, Listing
+from meshwit.programs.folder_listing import FolderListing, Listing, SmallFiles
 from meshwit.programs.messages import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
 from meshwit.programs.paths import link_destination, parents
 
@@ -66,6 +67,7 @@ class FolderSnapshot:
     """One state of a folder. Thread-safe. Raises ValueError or OSError if the folder cannot be listed.
 
     Args:
+        store: None to describe files without reading them.
         local: all runs are on this device, so they copy large files straight from the folder.
         earlier: the previous snapshot, whose blobs are reused.
 
@@ -74,19 +76,25 @@ class FolderSnapshot:
     """
 
     def __init__(
-        self, folder: Path, store: BlobSource, *, local: bool = False, earlier: FolderSnapshot | None = None
+        self,
+        folder: Path,
+        store: BlobSource | None,
+        *,
+        with_small_files: bool = True,
+        local: bool = False,
+        earlier: FolderSnapshot | None = None,
     ) -> None:
         self._folder, self._store, self._local = folder, store, local
         self._listing = FolderListing(folder)
         self._lock = threading.RLock()
         self._blobs: dict[tuple[str, int, int], StoredContent] = earlier._blobs if earlier else {}
         self._layer = lru_cache(256)(self._read_layer)
-        self._stems = lru_cache(256)(self._list_stems)
-        small = self._listing.small_files()
+        self._names = lru_cache(256)(self._list_names)
+        small = self._listing.small_files() if with_small_files else SmallFiles({}, [], 0)
         self.unlisted = small.unlisted
         entries, packer = (
             dict.fromkeys(map(os.fsencode, small.omitted), PathEntry(EntryKind.OMITTED)),
-            ContentPacker(store),
+            self._packer(),
         )
         for path, status in small.sent.items():
             try:
@@ -112,7 +120,7 @@ class FolderSnapshot:
         if reason := next((each for each in layers if isinstance(each, str)), ""):
             raise NotPortableError(reason)
         view = FolderView([self._small, *(each for each in layers if isinstance(each, Layer) and each.entries)], {})
-        shared, packer = view.entries, ContentPacker(self._store)
+        shared, packer = view.entries, self._packer()
         for path in append_only:
             self._follow(path, {}, ancestors)
             if shared.get(key := os.fsencode(path), PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
@@ -122,6 +130,24 @@ class FolderSnapshot:
             if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):
                 view.files[key] = self._entry(path, status, packer)
         return view
+
+    def entries(self, paths: Sequence[str], listed: Sequence[str], packer: ContentPacker | None = None) -> Entries:
+        """Exactly these paths, the children of the `listed` folders, and what leads to them. Raises as `view`."""
+        found: Listing = {}
+        for path in listed:
+            folders: Listing = {}
+            self._follow(path, folders, found)
+            for folder, status in folders.items():
+                found |= folders | (self._listing.children(folder) if stat.S_ISDIR(status.st_mode) else {})
+        links = [path for path, status in found.items() if stat.S_ISLNK(status.st_mode)]
+        absent = [os.fsencode(path) for path in (*paths, *links) if not self._follow(path, found, found)]
+        present = {
+            os.fsencode(path): self._entry(path, status, packer) for path, status in found.items() if path != "."
+        }
+        return dict.fromkeys(absent, PathEntry(EntryKind.ABSENT)) | present
+
+    def _packer(self) -> ContentPacker | None:
+        return None if self._store is None else ContentPacker(self._store)
 
     def _follow(self, path: str, found: Listing, ancestors: Listing, depth: int = 0) -> bool:
         """Add a path if it exists, with the folders and links that lead to it."""
@@ -146,23 +172,22 @@ class FolderSnapshot:
         return target, destination
 
     def _siblings(self, path: str) -> list[str]:
-        found = self._stems(posixpath.dirname(path) or ".").get(path, [])
-        return found if len(found) <= SIBLINGS_MAX else []
+        folder, name = posixpath.split(path)
+        names = self._names(folder)
+        start, stop = (bisect.bisect_left(names, name + each) for each in "./")
+        found = [posixpath.join(folder, each) for each in names[start:stop]] if stop - start <= SIBLINGS_MAX else []
+        return [each for each in found if os.path.isfile(self._folder / each) and not self._listing.is_ignored(each)]
 
-    def _list_stems(self, folder: str) -> dict[str, list[str]]:
-        stems = defaultdict(list)
-        with contextlib.suppress(OSError, ValueError):
-            for path, status in self._listing.children(folder).items():
-                stem, extension = posixpath.splitext(path)
-                while extension and stat.S_ISREG(status.st_mode):
-                    stems[stem].append(path)
-                    stem, extension = posixpath.splitext(stem)
-        return stems
+    def _list_names(self, folder: str) -> list[str]:
+        try:
+            return sorted(os.listdir(self._folder / folder))
+        except (OSError, ValueError):
+            return []
 
     def _read_layer(self, pattern: str) -> Layer | str:
         """All that matches a pattern, with the contents of folders; or why that cannot be sent."""
         listing: Listing = {}
-        size, packer = 0, ContentPacker(self._store)
+        size, packer = 0, self._packer()
         try:
             for path, status in self._matches(pattern):
                 size += 0 if path in listing else status.st_size
@@ -191,11 +216,13 @@ class FolderSnapshot:
                 yield from self._listing.tree(path) if stat.S_ISDIR(status.st_mode) else ()
 
     def _stored_layer(self, entries: Entries) -> Layer:
+        if self._store is None:
+            return Layer(StoredContent("", 0), entries, [])
         contents = [each.content for each in entries.values() if isinstance(each.content, StoredContent)]
         versions = {path: msgspec.structs.replace(each, content=b"") for path, each in entries.items()}
         return Layer(stored(self._store.put(msgspec.msgpack.encode(entries))), versions, contents)
 
-    def _entry(self, path: str, status: os.stat_result, packer: ContentPacker) -> PathEntry:
+    def _entry(self, path: str, status: os.stat_result, packer: ContentPacker | None) -> PathEntry:
         mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
         if stat.S_ISDIR(status.st_mode):
             return PathEntry(EntryKind.FOLDER, mode=mode)
@@ -203,11 +230,14 @@ class FolderSnapshot:
             return PathEntry(EntryKind.LINK, self._link(path)[0], mode, *version)
         if not stat.S_ISREG(status.st_mode):
             raise NotPortableError(f"uses {path}, which is not a regular file")
-        if packer.reserve(status.st_size):
+        if packer and packer.reserve(status.st_size):
             return PathEntry(EntryKind.FILE, (self._folder / path).read_bytes(), mode, *version)
-        return PathEntry(EntryKind.FILE, None if self._local else self._blob(path, version), mode, *version)
+        return PathEntry(
+            EntryKind.FILE, None if self._local or not packer else self._blob(path, version), mode, *version
+        )
 
     def _blob(self, path: str, version: tuple[int, int]) -> StoredContent:
+        assert self._store is not None
         with self._lock:
             with contextlib.suppress(KeyError, FileNotFoundError):  # new, or evicted since
                 self._store.path(self._blobs[path, *version].bind(self._store))

@@ -37,25 +37,25 @@ class _Placed(NamedTuple):
 
 
 class Workspace:
-    """One copy, in a new folder within `parent`. Raises OSError.
+    """One copy, at `inner` in a new folder within `parent`. Raises OSError.
 
     Attributes:
         folder: the working directory of runs.
         private: for other files of a run, such as its output.
     """
 
-    def __init__(self, parent: Path, store: BlobSource) -> None:
+    def __init__(self, parent: Path, store: BlobSource, inner: Path = Path("above", "folder")) -> None:
         for other in parent.glob("workspace-*-*"):
             if not SYSTEM.process_exists(int(other.name.split("-")[1])):
                 remove_tree(other)
-        self.private = Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent))
-        self.folder = self.private / "above" / "folder"
+        self.private = Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
+        self.folder = self.private / inner
         self.folder.mkdir(parents=True)
         self._store = store
         self._placed: dict[bytes, _Placed] = {}
         self._layers: dict[StoredContent, Entries] = {}
         self._source = b""
-        self._began_ns = self._placeholders = 0
+        self._began_ns, self._placeholders = time.time_ns(), 0
 
     def lay_out(self, layers: Sequence[StoredContent], files: Entries, source: bytes = b"") -> None:
         """Make the copy equal to the layers and files; `source` is the original, if it is on this device.
@@ -75,13 +75,44 @@ class Workspace:
             if source != self._source or (wanted.get(path) is not entry and wanted.get(path) != entry)
         ])  # fmt: skip
         self._source = source
+        self._place_missing(wanted)
+        self._began_ns = time.time_ns()
+
+    def entries(self) -> Entries:
+        """What has been laid out."""
+        return {path: each.entry for path, each in self._placed.items()}
+
+    def outdated(self, entries: Entries) -> Entries:
+        """Those entries that differ from the copy, except where the running task has changed it."""
+        absent = _Placed(PathEntry(EntryKind.ABSENT), ())
+        other = (path for path, each in entries.items() if self._placed.get(path, absent).entry.version != each.version)
+        return {path: entries[path] for path in other if not self._is_changed(path)}
+
+    def update(self, entries: Entries) -> None:
+        """Lay out further entries while a task runs. Raises as `lay_out`."""
+        entries = self.outdated(entries)
+        for path in sorted(entries.keys() & self._placed.keys(), reverse=True):
+            file = self.folder / os.fsdecode(path)
+            if self._placed[path].entry.kind is not EntryKind.FOLDER or not os.listdir(file):
+                remove_tree(file)
+                del self._placed[path]
+        self._place_missing(entries)
+
+    def _is_changed(self, path: bytes) -> bool:
+        placed = self._placed.get(path)
+        try:
+            status = os.lstat(self.folder / os.fsdecode(path))
+        except OSError:
+            return placed is not None or (b"/" in path and self._is_changed(path.rpartition(b"/")[0]))
+        return placed is None or placed.stamp != _stamp(status, placed.entry)
+
+    def _place_missing(self, wanted: Entries) -> None:
         for path in sorted(wanted.keys() - self._placed.keys()):
             parent = self._placed.get(path.rpartition(b"/")[0])
             if wanted[path].kind is not EntryKind.ABSENT and (
                 b"/" not in path or (parent and parent.entry.kind is EntryKind.FOLDER)
             ):
                 self._place(path, wanted[path])
-        self._began_ns = time.time_ns()
 
     def collect(self, packer: ContentPacker, append_only: Sequence[bytes] = ()) -> tuple[Entries, list[bytes]]:
         """Take out what a run changed. Also returns the omitted paths that it tried to use.

@@ -114,7 +114,7 @@ def draw(x):
     vars(time).setdefault("figure", []).append(x)
     where = place()
     if x < 100:
-        Path("note.txt").read_text()
+        Path("../program/note.txt").read_text()
     return len(vars(time).pop("figure")), where
 
 with meshwit.Executor() as executor:
@@ -126,30 +126,12 @@ show(lambda x: draw(100), 30)
     assert {tuple(each) for each in found} == {(1, "d0"), (1, "d1")}
 
 
-COPY = """
-def use(x):
-    Path(f"copy{x}.txt").write_text(Path("note.txt").read_text())
-"""
-ASK = """
-def use(x):
-    assert os.path.exists("note.txt") and Path("note.txt").is_file() and "note.txt" in os.listdir()
-"""
-SEARCH = """
-import glob
-def use(x):
-    assert glob.glob("*.txt") and list(Path(".").glob("*.txt")) and any(os.walk("."))
-"""
 MASKED = """
 def use(x):
     try:
-        open("note.txt").close()
+        open("../program/note.txt").close()
     except Exception:
         raise SystemExit("never here")
-"""
-LIST = """
-import subprocess
-def use(x):
-    assert "note.txt" in subprocess.run("ls", capture_output=True, text=True).stdout
 """
 DELETE = """
 import shutil
@@ -218,21 +200,15 @@ def use(x):
 CAUGHT = """
 def use(x):
     try:
-        open("note.txt").close()
+        open("../program/note.txt").close()
     except:
         pass
-"""
-IN_THREAD = """
-from concurrent.futures import ThreadPoolExecutor
-def use(x):
-    with ThreadPoolExecutor() as threads:
-        threads.submit(Path(f"out{x}").touch)
 """
 LETTERED = """
 from PIL import ImageFont
 def use(x):
     try:
-        ImageFont.truetype("letters-of-this-device.ttf", 20)
+        ImageFont.truetype("../letters-of-this-device.ttf", 20)
     except OSError:
         pass
 """
@@ -241,11 +217,11 @@ def use(x):
 @pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "text",
-    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD,
+    [MASKED, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT,
      ABOVE % "Path('..')", ABOVE % "near.root()", PLANNED % "polars.scan_csv(HOME + '/a.csv').collect",
      PLANNED % "pyarrow.dataset.dataset(HOME, format='csv').count_rows"],
 )  # fmt: skip
-def test_functions_that_use_files_run_where_the_program_does(three, program, text):
+def test_functions_that_use_other_folders_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""
     found, messages = results(
         three[0], program, text + """
@@ -303,7 +279,7 @@ print(json.dumps(changed))
 
 @pytest.mark.long
 def test_a_changed_module_that_reads_a_file_keeps_only_its_own_users_at_home(three, program):
-    (program / "rates.py").write_text("FACTOR = 1\nNOTE = open('note.txt').read()\n")
+    (program / "rates.py").write_text("FACTOR = 1\nNOTE = open('../program/note.txt').read()\n")
     text = """
 import rates
 rates.FACTOR = 2
@@ -314,7 +290,7 @@ with meshwit.Executor() as executor:
 """
     (used, places), messages = results(three[0], program, text)
     assert ({tuple(each) for each in used}, {*places}) == ({(2, "d0")}, {"d0", "d1"})
-    assert "a function that uses the file note.txt" in messages
+    assert "a function that uses the file ../program/note.txt" in messages
 
 
 @pytest.mark.long
@@ -640,7 +616,7 @@ def nested(n):
 
 def in_thread(_):
     answers = queue.Queue()
-    threading.Thread(target=lambda: answers.put(os.path.exists("note.txt"))).start()
+    threading.Thread(target=lambda: answers.put(os.path.exists("../note.txt"))).start()
     return answers.get()
 
 def in_child(method):
@@ -653,7 +629,7 @@ for function, argument in (in_thread, None), (in_child, "fork"), (in_child, "spa
 show(lambda _: nested(4), 6)
 """
     lines, messages = printed(three[0], program, "-c", START + text)
-    assert all("uses the file note.txt" in line for line in lines[:3]), lines
+    assert all("uses the file note.txt" in line.replace("../", "") for line in lines[:3]), lines
     assert json.loads(lines[3]) == [6] * 6 and "Traceback" not in messages
 
 

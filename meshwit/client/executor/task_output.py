@@ -40,7 +40,7 @@ def show_left_out(peers: Mapping[str, str]) -> None:
         if files is None:
             _log.warning("%s %s not help: %s %s", who, does, it, reason)
         else:
-            why = "files are those of this device; to use others too, read and write them in the program"
+            why = "such calls run on this device"
             if files[1].startswith("uses shared state"):
                 why = "it exists only on this device"
             _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)

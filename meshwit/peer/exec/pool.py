@@ -281,6 +281,11 @@ class WorkerPool:
             )
         return lanes
 
+    def item_of(self, pid: int) -> int | None:
+        """The item that a worker process is running; None if it is not one of ours, or its batch was cancelled."""
+        pairs = zip(self._crew.workers, self.lanes(str), strict=True)
+        return next((each.item for worker, each in pairs if worker is not None and worker.pid == pid), None)
+
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
         return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size, stderr)

@@ -9,13 +9,12 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path, PurePosixPath, PureWindowsPath
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -25,6 +24,7 @@ from meshwit.files.ledger import (
     TASK_ENTRIES,
 )
 from meshwit.files.overwrite_protection import RunStart
+from meshwit.lazy import lazy_module
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
@@ -45,6 +45,14 @@ from meshwit.pycall.worker.program_settings import ProgramSettings
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.system import SYSTEM
+
+if TYPE_CHECKING:
+    from meshwit.programs import workspace as workspaces
+    from meshwit.pycall.worker import file_accesses, folder_mirror
+else:
+    workspaces = lazy_module("meshwit.programs.workspace")
+    file_accesses = lazy_module("meshwit.pycall.worker.file_accesses")
+    folder_mirror = lazy_module("meshwit.pycall.worker.folder_mirror")
 
 
 class WorkerEnvironment(Codec):
@@ -122,10 +130,10 @@ class WorkerEnvironment(Codec):
         else:
             path = [str(unpacked(self._blobs, each, self._scratch)) for each in calling["modules"]]
             if self.foreign_files is None:
-                folder = Path(tempfile.mkdtemp(dir=self.context.cache)) / ABOVE
-                folder.mkdir(parents=True)
-                os.chdir(folder)
-                self.foreign_files = ForeignFiles(folder, [*self._stores, self._scratch], self._scratch / MODULES)
+                workspace = workspaces.Workspace(self.context.cache, self._blobs, ABOVE)
+                os.chdir(workspace.folder)
+                needed, files = [self._blobs.folder, self._scratch], file_accesses.FileAccesses(workspace, self._blobs)
+                self.foreign_files = ForeignFiles(workspace.folder, needed, self._scratch / MODULES, files)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
         if path != self._path:
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
@@ -355,7 +363,10 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         _workshop,
     )
     if _workshop.foreign_files is not None and calling is not None:
-        function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
+        access = folder_mirror.FolderAccess(*program["folder_access"]) if program.get("folder_access") else None
+        function = _workshop.foreign_files.checked(
+            _with_equal_packages(function, calling["packages"], _workshop), access
+        )
     function = THREADS.limited(function, program.get("cores", 0))
     if calling is None:
         return _workshop.with_environment(CallerEnvironment(**program.get("surroundings", {})), function)

@@ -15,7 +15,7 @@ from meshwit.bench.resources import (
     NO_SUPPLY,
     ResourceSupply,
 )
-from meshwit.blob import Blob
+from meshwit.blob import Blob, BlobSource
 from meshwit.codec import Buffer, Codec
 from meshwit.lang import program as ir
 from meshwit.model.ids import PeerId
@@ -73,6 +73,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         defaults: step settings, from a job's time and memory limits.
         open_store: opens the job store, or raises StoreError; None stores no jobs.
         past: remembers jobs whose results are gone; None remembers none.
+        store: the files behind `blobs`; None in simulations.
         find_file: a blob's local file by hash and size, if present.
         wall: Unix time.
         functions: packages whose functions tasks may call by name.
@@ -103,6 +104,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     controllers: Mapping[str, str] | None = None
     package_change: Callable[[Sequence[str]], str] = lambda _: ""
     past: PastJobs | None = None
+    store: BlobSource | None = None
     find_file: Callable[[str, int], Path | None] = lambda *_: None
     script_processes: ScriptHost | None = None
     """Run the scripts of stored jobs; None runs them in this process."""

@@ -28,12 +28,13 @@ from meshwit.peer.remote_jobs.client import RemoteJobsClient
 from meshwit.peer.worker.worker_service import WorkerService
 
 if TYPE_CHECKING:
-    from meshwit.peer.jobs import replicated_jobs
+    from meshwit.peer.jobs import folder_service, replicated_jobs
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
     from meshwit.peer.replication import replication_service
     from meshwit.peer.replication.replication_service import ReplicationService
     from meshwit.peer.replication.takeover_handler import TakeoverHandler
 else:  # a peer in no mesh stores no jobs
+    folder_service = lazy_module("meshwit.peer.jobs.folder_service")
     replicated_jobs = lazy_module("meshwit.peer.jobs.replicated_jobs")
     replication_service = lazy_module("meshwit.peer.replication.replication_service")
 
@@ -98,12 +99,22 @@ class JobServices:
             device.me, self.say, self.worker_service, self.leader_service, replication, self.remote_jobs, device.wall
         )  # fmt: skip
         self.worker_service.programs.device = device.name
+        self._folders: folder_service.FolderService | None = None
+        self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
+        self.router.on_folder_message = lambda *message: self._folder_service().received(*message)
         speeds = self.leader_service.speeds
         own = WorkerPeer(
             device.me, device.name, device.pool.size, device.capabilities, device.controllers,
             speed_at=partial(speeds.prior, device.me), home=True, own=True,
         )  # fmt: skip
         self.leader_service.worker_changed(own)
+
+    def _folder_service(self) -> folder_service.FolderService:
+        assert self._device.store is not None
+        self._folders = self._folders or folder_service.FolderService(
+            self.say, self.worker_service, self.leader_service, self._device.store, self.blobs.fetch, self._mesh.is_own
+        )
+        return self._folders
 
     def _name_of(self, peer: PeerId) -> str:
         return self._device.name if peer == self.me else self._mesh.name_of(peer)
@@ -130,6 +141,8 @@ class JobServices:
         self.leader_service.close()
         self.worker_service.close()
         self.router.close()
+        if self._folders:
+            self._folders.close()
 
     # --- links -------------------------------------------------------------------------------------------------------
 
@@ -144,6 +157,8 @@ class JobServices:
         if self.replicated is not None:
             self.replicated.replication.unlinked(peer)
         self.remote_jobs.unlinked(peer)
+        if self._folders:
+            self._folders.unlinked(peer)
 
     def spoke(self, peer: PeerId) -> None:
         """A peer sent something, a piece of a large file included."""

@@ -248,6 +248,10 @@ class LeaderService:
         self.perform(running, leader.start(self._loop.time()))
         return running
 
+    def job_of_step(self, step: int) -> RunningJob | None:
+        """The job of a running step."""
+        return self._steps.get(step)
+
     def append(self, job: RunningJob, items: Sequence[Any], *, last: bool = False) -> None:
         """Add items to a stream; with `last` no more will come."""
         assert isinstance(job.leader, StreamLeader)

@@ -140,6 +140,14 @@ class StreamLeader(Leader):
         self._closed = True
         return self._after(now)
 
+    def forbid_duplicates(self) -> None:
+        """Start no second copies from now on: the calls have turned out to use files."""
+        self._step.scheduler.forbid_duplicates()
+
+    def runs_only_at(self, peer: PeerId, item: int) -> bool:
+        """True if a peer's result for an item will count, and no second copy has started."""
+        return self.state is JobState.RUNNING and self._step.scheduler.ledger.is_only_at(item, peer)
+
     def reported(self, report: StreamReport, now: float) -> list[Effect]:
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:

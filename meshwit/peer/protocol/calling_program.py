@@ -46,6 +46,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         removed: deleted files of such modules, by module name.
         separate_stderr: the caller reads stdout and stderr separately; see `meshwit.model.joined_output`.
         authkey: the `multiprocessing` key that its managers require; empty on other devices.
+        serves_folder: its peer answers `FolderRequest`. An older peer drops this field.
     """
 
     tenant: str
@@ -67,6 +68,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     removed: dict[str, str] = {}
     separate_stderr: bool = False
     authkey: bytes = b""
+    serves_folder: bool = False
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

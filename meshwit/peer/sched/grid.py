@@ -148,6 +148,10 @@ class GridScheduler:
                 effects.append(self._assignment.give(holder, items, work, Reason.SHARE, now))
         return effects + self._everyone(now)
 
+    def forbid_duplicates(self) -> None:
+        """Treat the items as having side effects from now on."""
+        self._stragglers.has_side_effects = True
+
     def configure(self, config: SchedulerConfig) -> None:
         """Use these settings for further decisions."""
         self.config = self._forecast.config = config

@@ -265,6 +265,12 @@ class StepLedger:
         numbers = {*self.earlier.get(item, ()), self.primary_of(item), self.duplicates.get(item, -1)}
         return sorted(numbers - {-1})
 
+    def is_only_at(self, item: int, peer: PeerId) -> bool:
+        """True if an item was last given to this peer, and never while it was running."""
+        given = self.given(item) if item >= 0 and item not in self.abandoned else []
+        was_copied = any(self.batch_reason[each] in (Reason.DUPLICATE, Reason.MOVED) for each in given)
+        return bool(given) and not was_copied and self.peers[self.batch_peer[given[-1]]] == peer
+
     def whole_run(self, items: Sequence[int], owner: Holder) -> GivenBatch | None:
         """The batch in which this peer alone has all these items: a whole batch, or consecutive items of one.
 

@@ -124,6 +124,8 @@ class WorkerService:
         )
         self._early = EarlyOutputs(partial(self.pools.lanes, str), self.pools.printed_by)
         self._fetch = fetch
+        self.folder_access: Callable[[int], object] = lambda _: None
+        """See `FolderService.access_for`."""
         self._send = send
         self._loop = asyncio.get_running_loop()
         self._left: dict[int, int] = {}
@@ -363,6 +365,8 @@ class WorkerService:
             if reason := self._refusal(effect.leader, opened) or self.host.slot_grants.why_never(opened):
                 raise StepRefusedError(reason)
             program = self.programs.make(opened, effect.buffers, own=own, same_person=same_person)
+            if same_person and not own and program.tenant and opened.calling and opened.calling.serves_folder:
+                program.fields["folder_access"] = self.folder_access(effect.number)
             self._activities[effect.number] = program.activity
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = program.runs_code

@@ -161,7 +161,7 @@ def current_program(
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
         calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources, removed=removed,
-        separate_stderr=True, authkey=bytes(multiprocessing.current_process().authkey),
+        separate_stderr=True, serves_folder=True, authkey=bytes(multiprocessing.current_process().authkey),
     )  # fmt: skip
 
 

@@ -87,6 +87,8 @@ class FunctionLoader:
             each.cache_clear()
 
 
+CALL_BEGINS: Final = "meshwit.call"
+"""Audit event with an unpickled function and its arguments."""
 FUNCTIONS: Final = FunctionLoader()
 """This process's loader."""
 

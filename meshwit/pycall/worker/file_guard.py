@@ -1,7 +1,7 @@
-"""Abort a remote call that accesses the caller's files, so it can rerun on the caller's device.
+"""Watches the file accesses of a remote call: fetches the caller's files, or aborts it to rerun on the caller's device.
 
-Checking for a file, listing a folder, deleting or starting a program would silently give wrong results on another
-device. So the whole call is aborted, even if it catches the exception. The process takes no more calls and is
+Relative paths inside the caller's folder go to `file_accesses`, on devices with the same owner. Any other access would
+silently give wrong results. So the whole call is aborted, even if it catches the exception. The process is then
 replaced, since the call may have left a figure half drawn or a lock held.
 
 The call's threads and `multiprocessing` children are watched too. Raising there would leave the call waiting, so
@@ -14,7 +14,6 @@ packages. Libraries that bypass Python are detected if listed in `native_files`.
 from __future__ import annotations
 
 import os
-import shutil
 import site
 import sys
 import tempfile
@@ -26,15 +25,20 @@ from functools import lru_cache
 from itertools import dropwhile
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import meshwit
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
 from meshwit.peer.exec.task_failures import RunningTask
+from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.unpacked_modules import ABOVE
+
+if TYPE_CHECKING:
+    from meshwit.pycall.worker.file_accesses import FileAccesses
+    from meshwit.pycall.worker.folder_mirror import FolderAccess
 
 psutil = lazy_module("psutil")
 
@@ -57,6 +61,7 @@ _PATHS_IN: Final[dict[str, int]] = {
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
+_COORDINATING: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
 _WITH_DATA: Final = ("/opt", "/var", "/run")
 """System folders that may also hold user data."""
 _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
@@ -92,15 +97,18 @@ class ForeignFiles:
     """Monitors file access by functions in this worker process.
 
     Args:
-        folder: the working directory, below `ABOVE`; empty before each call.
+        folder: the working directory, below `ABOVE`.
         own: folders the process itself needs.
         modules: prefix of the folders with the caller's modules, which have other siblings on its device.
+        files: fills the working directory.
     """
 
     are_watched = False
     """True in a process working for a remote caller."""
+    call_failed = False
+    """Set by a group of calls whose last one raised, and will be repeated."""
 
-    def __init__(self, folder: Path, own: list[Path], modules: Path) -> None:
+    def __init__(self, folder: Path, own: list[Path], modules: Path, files: FileAccesses | None = None) -> None:
         ForeignFiles.are_watched = True
         self._arguments = folder, own, modules
         self._modules = os.path.realpath(modules)
@@ -127,6 +135,7 @@ class ForeignFiles:
         self._refusal_file = Path(f"{self._here}.refused")
         self._returning = threading.Lock()
         self._lstat = os.lstat
+        self._files = files
         native_files.install()
         sys.addaudithook(self._audit)
         for name in ("stat", "lstat", "access"):
@@ -151,28 +160,27 @@ class ForeignFiles:
     def _refusal_elsewhere(self) -> str:
         return os.fsdecode(self._refusal_file.read_bytes()) if self._exists(str(self._refusal_file)) else ""
 
-    def checked(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-        """Wrap a function to fail if it accesses a caller's file or leaves one behind."""
+    def checked(self, function: Callable[[Any], Any], access: FolderAccess | None = None) -> Callable[[Any], Any]:
+        """Wrap a function to use the caller's files through `access`, and to fail where it cannot."""
 
         def call(item: Any) -> Any:
             if self._refused:
                 raise ForeignFileError(self._refused)
-            self._calls, self._made_now = True, []
+            if self._files:
+                self._files.access = access
+            self._calls, self._made_now, ForeignFiles.call_failed = True, [], False
             self._written_now.clear()
+            value, has_returned = None, False
             try:
-                value = function(item)
+                value, has_returned = function(item), True
             finally:
                 with self._returning:
                     self._calls = False
                 self._refused = self._refused or self._refusal_elsewhere()
-                self._clear()
-                if self._refused:
-                    raise ForeignFileError(self._refused)
-            left = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
-            if path := next(left, ""):
-                raise ForeignFileError(_file_reason(path))
-            if _names(value, self._here):
-                raise ForeignFileError(_file_reason("names of its current folder"))  # as of `os.path.abspath`
+                returned = self._local_path_in(value)
+                self._finish(commit=has_returned and not (returned or ForeignFiles.call_failed))
+                if self._refused or returned:
+                    raise ForeignFileError(self._refused or _file_reason(returned))
             if self._written_now and self._warns_of_leftovers:
                 self._warn_leftover_file()
             return value
@@ -188,18 +196,51 @@ class ForeignFiles:
                 self._warns_of_leftovers = False
                 return
 
-    def _clear(self) -> None:
-        left = sorted(os.listdir(self._folder))
-        for name in left:
-            path = Path(self._folder, name)
-            if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path, ignore_errors=True)
-            else:
-                path.unlink(missing_ok=True)
-        if left:
-            raise ForeignFileError(_file_reason(left[0]))
+    def _local_path_in(self, value: object) -> str:
+        """A path of this device that a result holds, as from `os.path.abspath`; empty if there is none."""
+        made = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
+        return next(made, "names of its current folder" if _names(value, self._here) else "")
+
+    def _finish(self, *, commit: bool) -> None:
+        try:
+            if self._refused:
+                return
+            if files := self._mirrored():
+                files.finish(commit=commit)
+            elif left := os.listdir(self._folder):
+                raise ValueError(min(left))
+        except (OSError, ValueError) as reason:
+            self._refused = _file_reason(str(reason))
+
+    def _mirrored(self) -> FileAccesses | None:
+        """The folder, if this process can fetch files for the running call. Its children cannot."""
+        is_worker = self._task_thread is not None and self._task_thread[0] == os.getpid()
+        return self._files if self._files and self._files.access and is_worker else None
+
+    def _relative(self, path: str) -> str:
+        """A path relative to the working directory; empty if it is outside."""
+        inside = os.path.join(os.path.normpath(os.path.join(self._folder, path)), "")
+        return (inside.removeprefix(self._folder)[:-1] or ".") if inside.startswith(self._folder) else ""
+
+    def _start_program(self, event: str, arguments: tuple[Any, ...]) -> None:
+        files, folder = self._mirrored(), "."
+        if event == "subprocess.Popen":
+            words, folder = arguments[1], self._relative(os.fsdecode(arguments[2] or "."))
+        else:
+            words = ["sh", "-c", arguments[0]] if event == "os.system" else arguments[1]
+        try:
+            if not (files and folder and isinstance(words, list | tuple)) or event == "os.exec" or os.sep != "/":
+                raise ValueError("it would find the files of another device")
+            words = [os.fsdecode(each) for each in words]
+            for each in filter(os.path.isabs, words):
+                self._check(each if self._relative(each) or each.startswith(self._free) else os.path.realpath(each))
+            files.start(words, folder)
+        except (OSError, ValueError) as reason:
+            self._refuse(f"{STARTS}: {reason}")
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if self._files and self._files.is_busy:
+            return
         if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # not a constant: module globals are gone at exit
             self._made_now.append(os.fsdecode(arguments[0]))
         elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
@@ -210,13 +251,17 @@ class ForeignFiles:
             return
         if event in _PATHS_IN:
             for path in arguments[: _PATHS_IN[event]]:
-                self._check("." if path is None else path, lists=event in _LISTS)
+                self._check("." if path is None else path, event, arguments)
             if event == "open" and arguments[2] & os.O_CREAT and not isinstance(arguments[0], int):
                 self._written_now.add(os.fsdecode(arguments[0]))
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
         elif event in _PROGRAMS and not _asks_for_itself():
-            self._refuse(f"{STARTS}, which would find the files of another device")
+            self._start_program(event, arguments)
+        elif event == CALL_BEGINS and (files := self._mirrored()):
+            files.mention(*arguments)
+        elif event in _COORDINATING and arguments[0] != -1 and self._files and self._files.has_written:
+            self._refuse(_file_reason("that it locks, or maps for writing"))
 
     def _refuse(self, reason: str) -> None:
         self._refused = self._refused or reason
@@ -227,20 +272,26 @@ class ForeignFiles:
 
     def _watched(self, call: Callable[..., Any]) -> Callable[..., Any]:
         def asked(path: Any, *arguments: Any, **named: Any) -> Any:
-            if self._calls and not self._is_probe_of_import():
+            if self._calls and not (self._files and self._files.is_busy) and not self._is_probe_of_import():
                 self._check(path)
             return call(path, *arguments, **named)
 
         return asked
 
-    def _check(self, given: Any, *, lists: bool = False) -> None:
-        """Raise ForeignFileError for one of the caller's files."""
+    def _check(self, given: Any, event: str = "", arguments: tuple[Any, ...] = ()) -> None:
+        """Fetch one of the caller's files, or raise ForeignFileError."""
         if not isinstance(given, str | bytes | os.PathLike):
             return  # a file descriptor
         path = os.fsdecode(given)
         if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
             return
-        if self._is_foreign(path, lists=lists) and not _asks_for_itself():
+        if (files := self._mirrored()) and (relative := self._relative(path)):
+            try:
+                if not _asks_for_itself():
+                    files.use(relative, event, arguments)
+            except (OSError, ValueError) as reason:
+                self._refuse(_file_reason(f"{relative}: {reason}"))
+        elif self._is_foreign(path, lists=event in _LISTS) and not _asks_for_itself():
             self._refuse(_file_reason(self._as_written(path)))
 
     def _as_written(self, path: str) -> str:
@@ -256,7 +307,7 @@ class ForeignFiles:
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
         inside = os.path.join(full, "")
         if inside.startswith(self._folder):
-            return inside == self._folder or not self._exists(full)  # else the call has made it
+            return lists or inside == self._folder or not self._exists(full)  # else the call made or fetched it
         if full.startswith((self._modules, self._here)):
             return lists or not self._exists(full)
         if inside.startswith(_network_folders()):

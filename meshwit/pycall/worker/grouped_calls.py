@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import sys
 import time
 import timeit
 from collections.abc import Callable, Iterable, Iterator
@@ -15,6 +16,7 @@ from meshwit.model.joined_output import split_streams
 from meshwit.moved_modules import use_released_name
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
+from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.fresh_callables import FIXED, fresh
 from meshwit.pycall.worker.file_guard import ForeignFiles
 
@@ -67,6 +69,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
         first: the first call's `map` index, used to label output.
     """
     function = fresh(function) if code is None else function_of(code)
+    function = _announcing(function, calls) if ForeignFiles.are_watched else function
     values: list[Any] = []
     printed = ["", ""]
     capture = Capture.current
@@ -99,7 +102,21 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
         for fd, text in zip((stdout_fd, stderr_fd), printed, strict=True):
             if text:
                 os.write(fd, text.encode())
+    ForeignFiles.call_failed = failure is not None
     return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
+
+
+def _announcing(function: Callable[..., Any], calls: Iterable[Any]) -> Callable[..., Any]:
+    """Raise `CALL_BEGINS` once, and for each call if the first one may have a path among its arguments."""
+    sys.audit(CALL_BEGINS, function, ())
+    if type(first := next(iter(calls), ())) is tuple and not any(type(each) is str and "." in each for each in first):
+        return function
+
+    def call(*arguments: Any) -> Any:
+        sys.audit(CALL_BEGINS, None, arguments)
+        return function(*arguments)
+
+    return call
 
 
 @cache

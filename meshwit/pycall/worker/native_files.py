@@ -14,18 +14,19 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
-from itertools import islice, takewhile
+from itertools import takewhile
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from meshwit.lazy import lazy_pattern
+from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "av": ("open",),
     "cv2": ("imread", "imreadmulti", "imwrite", "imwritemulti", "VideoCapture", "VideoWriter"),
     "duckdb": (
-        "connect", "read_*", "from_csv_auto", "from_parquet", "write_csv", "DuckDBPyConnection.read_*",
+        "read_*", "from_csv_auto", "from_parquet", "write_csv", "DuckDBPyConnection.read_*",
         "DuckDBPyConnection.from_csv_auto", "DuckDBPyConnection.from_parquet", "DuckDBPyRelation.write_*",
         "DuckDBPyRelation.to_csv", "DuckDBPyRelation.to_parquet",
     ),
@@ -80,6 +81,8 @@ _COMPUTED: Final = lazy_pattern(rf"{_READER}[^']|\bcopy\s+\w+\s+from\s+[?$]|\bto
 _SCAN: Final = lazy_pattern(r"SCAN \[(?!\d+ in-mem)([^\],]*)")
 _OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|workbook|target|^(?:name|fp)$", re.I)
 """Argument names that may hold paths, unlike `compression="zstd"`."""
+_DATABASE: Final = "sqlite3.connect"
+"""The audit event for a file that stays open and changes in place."""
 _IMMUTABLE: Final = 1 << 8
 """`Py_TPFLAGS_IMMUTABLETYPE`."""
 _Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
@@ -132,21 +135,22 @@ def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
         setattr(home, name, reporting)
 
 
-def _notify(paths: Iterable[str]) -> None:
+def _notify(paths: Iterable[str], event: str = "open") -> None:
     for path in paths:
         if "://" not in path:
-            sys.audit("open", os.path.expanduser(path), None, 0)
+            sys.audit(event, os.path.expanduser(path), None, 0)
 
 
-def _audit_open(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function to raise the `open` audit event for its path."""
+def _audit_open(function: Callable[..., Any], event: str = "open") -> Callable[..., Any]:
+    """Wrap a function to raise an audit event for its path."""
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
         values = *arguments, *(value for name, value in named.items() if _OF_PATHS.search(name))
         unopened = takewhile(lambda each: not isinstance(each, io.IOBase), values)
-        given = (each[0] if isinstance(each, list) and each else each for each in unopened)
-        _notify(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
+        given = (each if isinstance(each, list) and each else [each] for each in unopened)
+        paths = next((each for each in given if isinstance(each[0], str | os.PathLike)), [])
+        _notify((os.fspath(each) for each in paths if isinstance(each, str | os.PathLike)), event)
         return function(*arguments, **named)
 
     return call
@@ -158,7 +162,8 @@ def _audit_query(function: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
         for text in (each for each in (*arguments, *named.values()) if isinstance(each, str)):
-            _notify(["of a query"] if _COMPUTED.search(text) else map("".join, _IN_QUERY.findall(text)))
+            _notify(["of a query"] if _COMPUTED.search(text) else (), PROGRAM_FILE)
+            _notify(map("".join, _IN_QUERY.findall(text)), _DATABASE if "attach" in text.lower() else "open")
         caller = sys._getframe(1)  # a query finds tables among the variables of the frame that makes it
         variables = {**caller.f_locals, "__query": partial(function, *arguments, **named)}
         return eval("__query()", caller.f_globals, variables)
@@ -175,7 +180,8 @@ def _audit_lazy_frame(restore: Callable[..., Any]) -> Callable[..., Any]:
             paths = _SCAN.findall(frame.explain(optimized=False))
         except Exception:  # polars raises several kinds for a file that is not here
             paths = [""]
-        _notify(path or "of a lazy frame" for path in paths)
+        _notify(["of a lazy frame"] if "" in paths else (), PROGRAM_FILE)
+        _notify(paths)
 
     return call
 
@@ -186,7 +192,7 @@ def _audit_attach(connect: Callable[..., Any]) -> Callable[..., Any]:
 
     def allow(action: int, path: str | None, *_: object) -> Any:
         if action == sqlite.SQLITE_ATTACH:
-            _notify(["of an ATTACH" if path is None else path])
+            _notify(["of an ATTACH" if path is None else path], _DATABASE)
         return sqlite.SQLITE_OK
 
     @wraps(connect, updated=())
@@ -200,6 +206,7 @@ def _audit_attach(connect: Callable[..., Any]) -> Callable[..., Any]:
 
 _WATCHED: Final[tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]] = (
     (OPENERS, _audit_open),
+    ({"duckdb": ("connect",)}, partial(_audit_open, event=_DATABASE)),
     (QUERIES, _audit_query),
     ({"polars": ("LazyFrame.__setstate__",)}, _audit_lazy_frame),
     ({"sqlite3": ("connect",)}, _audit_attach),

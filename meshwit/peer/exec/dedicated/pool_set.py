@@ -146,6 +146,12 @@ class PoolSet:
             return self._dedicated[slot].pool.printed_by(0, start, size, stderr)
         return self.shared.printed_by(slot, start, size, stderr)
 
+    def item_of(self, pid: int) -> int | None:
+        """As `WorkerPool.item_of`."""
+        pools = self.shared, *(each.pool for each in self._dedicated.values())
+        items = (each.item_of(pid) for each in pools if isinstance(each, WorkerPool))
+        return next((each for each in items if each is not None), None)
+
     async def close(self) -> None:
         """End all dedicated processes."""
         for step_id in list(self._steps):

@@ -1,0 +1,134 @@
+"""A Python caller's folder, as its peer serves it to functions on the same owner's other devices.
+
+A function's paths cannot be predicted, so its process asks for them as it goes: first for their state, then for the
+contents that its device lacks. When the call returns, its changes are committed unless they conflict.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import msgspec
+
+from meshwit.blob import BlobSource, size_text
+from meshwit.programs.changes import ChangeSet
+from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.messages import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.programs.paths import below, shown
+from meshwit.programs.snapshots import FolderSnapshot, NotPortableError
+
+SENT_BYTES_MAX: Final = 2 * 10**9
+"""For one access. A call that needs more runs where the data is."""
+LISTED_BYTES_MAX: Final = 256 * 10**6
+"""For the files of a folder that a call lists, which it may never read."""
+LISTED_FILES_MAX: Final = 20_000
+
+
+class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
+    """Asks for the entries, without the contents of files, that an access needs.
+
+    Attributes:
+        paths: single paths.
+        listed: folders with their children.
+        named, patterns: as if a command named them: with the contents of folders, and with `NAME.*`.
+        command: a shell command, which also gets the folder's small files.
+    """
+
+    paths: list[bytes] = []
+    listed: list[bytes] = []
+    named: list[bytes] = []
+    patterns: list[bytes] = []
+    command: bytes = b""
+
+
+class Read(msgspec.Struct, frozen=True, tag=1):
+    """Asks for the contents of described files."""
+
+    entries: Entries
+
+
+class Commit(msgspec.Struct, frozen=True, tag=2):
+    """Asks to apply the `entries` that a call changed; `seen` is what they and their folders were before."""
+
+    entries: Entries
+    seen: Entries
+    process: int
+
+
+FolderQuery: TypeAlias = Describe | Read | Commit
+
+
+class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The entries, or why the call must run on the caller's device. The other fields are those of `CommandNeeds`."""
+
+    entries: Entries = {}
+    refusal: str = ""
+    program: str = ""
+    append_only: list[bytes] = []
+
+
+def stored_contents(entries: Entries) -> list[tuple[str, int]]:
+    """The hash and size of each blob that entries refer to."""
+    return [
+        (each.content.hash, each.content.size) for each in entries.values() if isinstance(each.content, StoredContent)
+    ]
+
+
+class ServedFolder:
+    """Answers queries about one folder. Thread-safe, and blocking."""
+
+    _committing = threading.Lock()
+
+    def __init__(self, folder: Path, store: BlobSource, environment: Mapping[str, str]) -> None:
+        self._folder, self._store, self._environment = folder, store, environment
+        self._reader: FolderSnapshot | None = None
+
+    def answer(self, query: FolderQuery) -> FolderAnswer:
+        """Never raises."""
+        try:
+            if isinstance(query, Describe):
+                return self._describe(query)
+            return self._read(query) if isinstance(query, Read) else self._commit(query)
+        except NotPortableError as reason:
+            return FolderAnswer(refusal=shown(os.fsencode(f"it {reason}")))
+        except (OSError, ValueError) as reason:
+            return FolderAnswer(refusal=shown(os.fsencode(getattr(reason, "strerror", None) or str(reason))))
+
+    def _describe(self, query: Describe) -> FolderAnswer:
+        paths, listed, named = (self._checked(each) for each in (query.paths, query.listed, query.named))
+        needs = CommandNeeds(os.fsdecode(query.command), self._folder, self._environment)
+        if needs.outside or any({b"..", b""} & set(each.split(b"/")) for each in query.patterns):
+            raise NotPortableError(f"uses {needs.outside or 'a pattern'}, which is not a relative path in the folder")
+        snapshot = FolderSnapshot(self._folder, None, with_small_files=bool(query.command))
+        patterns = [*map(os.fsdecode, query.patterns), *needs.patterns]
+        entries = dict(snapshot.view([*named, *needs.paths], patterns).entries)
+        entries |= snapshot.entries([*paths, *needs.append_only], listed)
+        limit = LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
+        if len(entries) > LISTED_FILES_MAX or sum(each.size for each in entries.values()) > limit:
+            raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
+        program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
+        return FolderAnswer(entries, program=program, append_only=list(map(os.fsencode, needs.append_only)))
+
+    def _read(self, query: Read) -> FolderAnswer:
+        self._reader = self._reader or FolderSnapshot(self._folder, self._store, with_small_files=False)
+        found = self._reader.entries(self._checked(list(query.entries)), (), ContentPacker(self._store))
+        for path, described in query.entries.items():
+            if path not in found or found[path].version != described.version:
+                raise NotPortableError(f"found {shown(path)} changing")
+        return FolderAnswer({path: each for path, each in found.items() if each.kind is EntryKind.FILE})
+
+    def _commit(self, query: Commit) -> FolderAnswer:
+        with self._committing:
+            ChangeSet(self._folder, self._store, query.entries, query.seen, set(), None).apply()
+        return FolderAnswer()
+
+    def _checked(self, paths: list[bytes]) -> list[str]:
+        for path in paths:
+            if path != b".":
+                below(self._folder, path)
+        return list(map(os.fsdecode, paths))

@@ -1,0 +1,155 @@
+"""Translates the audit events of a running call into requests to its `FolderMirror`."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+import posixpath
+import re
+import shlex
+import sys
+import threading
+from collections.abc import Iterator
+from functools import lru_cache, partial
+from itertools import islice
+from types import CodeType
+from typing import Any, Final
+
+from meshwit.blob import BlobSource
+from meshwit.programs.served_folder import Describe
+from meshwit.programs.workspace import Workspace
+from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
+from meshwit.system import SYSTEM
+
+_WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
+_NOT_MIRRORED: Final = {
+    "sqlite3.connect": "it is a database", "os.chdir": "it becomes the current folder", "os.link": "it is a hard link",
+    "os.chown": "its owner changes",
+}  # fmt: skip
+_FILE_NAME: Final = re.compile(r"[\w][\w ./+=-]{0,250}\.[A-Za-z]\w{0,7}")
+_MENTIONS_MAX: Final = 64
+
+
+class FileAccesses:
+    """The folder of a worker process. Methods raise OSError or ValueError if the call must run at the caller.
+
+    Attributes:
+        access: for the running call; None if its caller's folder is not available.
+    """
+
+    def __init__(self, workspace: Workspace, store: BlobSource) -> None:
+        self.access: FolderAccess | None = None
+        self._workspace, self._store = workspace, store
+        self._mirror: FolderMirror | None = None
+        self._lock = threading.RLock()
+        self._busy_thread = 0
+        self._children: set[int] | None = None
+
+    @property
+    def is_busy(self) -> bool:
+        """True within one of these methods, whose own file accesses do not count."""
+        return self._busy_thread == threading.get_ident()
+
+    @property
+    def has_written(self) -> bool:
+        """True if the call has opened one of the caller's files for writing."""
+        return bool(self._mirror and self._mirror.written)
+
+    def use(self, path: str, event: str, arguments: tuple[Any, ...]) -> None:
+        """Prepare a relative path for the operation of an audit event."""
+        name = os.fsencode(path.replace(os.sep, "/"))
+        if event in _NOT_MIRRORED:
+            raise ValueError(_NOT_MIRRORED[event])
+        with self._mirrored() as mirror:
+            if event in ("os.listdir", "os.scandir", "os.rmdir"):
+                mirror.fetch(Describe(listed=[name]))
+            elif event.startswith("pathlib."):  # newer Pythons match literal parts without an event
+                pattern = ("**/" if event.endswith("rglob") else "") + os.fspath(arguments[1])
+                mirror.fetch(Describe(patterns=[posixpath.normpath(glob.escape(name) + b"/" + os.fsencode(pattern))]))
+            elif event in _WHOLE_TREES or (event == "open" and arguments[1:] == (None, 0)):  # see `native_files`
+                mirror.fetch(Describe(named=[name], patterns=[name] if glob.has_magic(name) else []))
+                mirror.may_hold_files = True
+            elif event == "open":
+                self._open(mirror, name, arguments[2])
+            elif event != "glob.glob":
+                mirror.need(name)
+
+    def start(self, words: list[str], folder: str) -> None:
+        """Prepare for a program that starts in a relative folder. Its absolute paths have been checked."""
+        is_shell = len(words) >= 3 and words[1] == "-c" and os.path.basename(words[0]) in ("sh", "bash")
+        command = shlex.join("true" if os.path.isabs(each) else each for each in words)
+        command = (words[2] if is_shell else command).replace(sys.executable, "true")
+        command = command.replace(os.fspath(self._workspace.folder), ".")
+        with self._mirrored() as mirror:
+            if self._children is None:
+                self._children = _running_children()
+            mirror.fetch(
+                Describe(command=os.fsencode(command if folder == "." else f"cd {shlex.quote(folder)}; {command}"))
+            )
+
+    def mention(self, function: object, arguments: tuple[Any, ...]) -> None:
+        """Fetch the files that a function or its arguments name, for native code whose accesses cannot be seen."""
+        values = list(arguments[:_MENTIONS_MAX])
+        while isinstance(function, partial):
+            values += [*function.args, *function.keywords.values()]
+            function = function.func
+        if isinstance(code := getattr(function, "__code__", None), CodeType):
+            values += _named_in(code)
+        if names := [name for each in values if isinstance(each, str | os.PathLike) and (name := _file_name(each))]:
+            with self._mirrored() as mirror, contextlib.suppress(ValueError):
+                mirror.guess(map(os.fsencode, names))
+
+    def finish(self, *, commit: bool) -> None:
+        """End a call. The message of an error completes "uses the file"."""
+        before, self._children = self._children, None
+        try:
+            if before is not None and _running_children() - before:
+                raise ValueError("of a program that it leaves running")
+            if self._mirror or os.listdir(self._workspace.folder):
+                with self._mirrored() as mirror:
+                    mirror.finish(commit=commit)
+        finally:
+            self._mirror = None
+
+    def _open(self, mirror: FolderMirror, name: bytes, flags: int) -> None:
+        if flags & os.O_APPEND and flags & os.O_WRONLY:
+            mirror.append_to(name)
+        else:
+            mirror.need(name)
+        if flags & os.O_RDWR and not flags & (os.O_TRUNC | os.O_EXCL) and name in self._workspace.entries():
+            raise ValueError("it is updated in place")
+        if flags & (os.O_WRONLY | os.O_RDWR):
+            mirror.written.add(name)
+            mirror.may_hold_files = True
+
+    @contextlib.contextmanager
+    def _mirrored(self) -> Iterator[FolderMirror]:
+        assert self.access is not None
+        with self._lock:
+            self._busy_thread = threading.get_ident()
+            try:
+                self._mirror = self._mirror or FolderMirror(self._workspace, self._store, self.access)
+                yield self._mirror
+            finally:
+                self._busy_thread = 0
+
+
+def _running_children() -> set[int]:
+    pid = os.getpid()
+    return set(SYSTEM.children(pid) if SYSTEM.lists_children else (each.pid for each in SYSTEM.descendants(pid)))
+
+
+def _file_name(value: object) -> str:
+    text = str(value).removeprefix("./")
+    return text if _FILE_NAME.fullmatch(text) and posixpath.normpath(text) == text else ""
+
+
+@lru_cache(256)
+def _named_in(code: CodeType) -> list[str]:
+    texts = (
+        os.fsdecode(each)
+        for each in code.co_consts
+        if isinstance(each, str) or (isinstance(each, bytes) and each.isascii())
+    )
+    return list(islice(filter(_file_name, texts), _MENTIONS_MAX))

@@ -1,0 +1,163 @@
+"""Fills a worker process's folder with the caller's files just before a function uses them, and commits its changes.
+
+A call sees each file as it is at the first access. Nothing reaches the caller's folder before the call has returned, so
+it can be abandoned at any point, and repeated on the caller's device.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import time
+from collections.abc import Iterable
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from meshwit.blob import BlobSource
+from meshwit.lazy import lazy_module
+from meshwit.programs.messages import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.programs.paths import parents, shown
+from meshwit.programs.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read
+from meshwit.programs.workspace import Workspace
+from meshwit.pycall.local_connection import LocalConnection
+
+_psutil = lazy_module("psutil")
+
+CURRENT_S: Final = 1.0
+"""After this time a path is checked again, so that a call can wait for a file."""
+GUESSED_BYTES_MAX: Final = 64 * 10**6
+"""Limit for a file that a call only mentions."""
+
+
+class FolderAccess:
+    """The way to the caller's folder for one step."""
+
+    def __init__(self, port: int, secret: bytes) -> None:
+        self._port, self._secret = port, secret
+
+    @cached_property
+    def _connection(self) -> LocalConnection:
+        connection = socket.create_connection(("127.0.0.1", self._port))
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.sendall(self._secret)
+        return LocalConnection(connection)
+
+    def ask(self, query: FolderQuery) -> FolderAnswer:
+        """Raises OSError, and ValueError with the reason for a refusal."""
+        self._connection.send(msgspec.msgpack.encode(query))
+        while (data := self._connection.receive(3600)) is None:
+            pass
+        if (answer := msgspec.msgpack.decode(data, type=FolderAnswer)).refusal:
+            raise ValueError(answer.refusal)
+        return answer
+
+
+class FolderMirror:
+    """The files of the running call. All methods raise OSError or ValueError if it must run on the caller's device.
+
+    Attributes:
+        written: the paths that the call has opened for writing through Python.
+        may_hold_files: it has done so, or native code has opened a file.
+    """
+
+    def __init__(self, workspace: Workspace, store: BlobSource, access: FolderAccess) -> None:
+        self.written: set[bytes] = set()
+        self.may_hold_files = False
+        self._workspace, self._store, self._access = workspace, store, access
+        self._checked_at: dict[bytes, float] = {}
+        self._appended: set[bytes] = set()
+        self._tails: set[bytes] = set()
+        """Files of which only the new end is here."""
+
+    def need(self, path: bytes) -> None:
+        """Bring one path up to date."""
+        if path in self._tails:
+            raise ValueError("it uses a file after appending to it")
+        if path != b"." and time.monotonic() - self._checked_at.get(path, -CURRENT_S) >= CURRENT_S:
+            self.fetch(Describe(paths=[path]))
+
+    def append_to(self, path: bytes) -> None:
+        """Prepare a file for appending, which does not need its content."""
+        self._appended.add(path)
+        if path not in self._checked_at and path not in self._tails:
+            self.need(path.rpartition(b"/")[0] or b".")
+            self._workspace.update({path: PathEntry(EntryKind.ABSENT)})
+            self._tails.add(path)
+
+    def guess(self, paths: Iterable[bytes]) -> None:
+        """Fetch those of these paths that are files of moderate size."""
+        if wanted := [each for each in paths if each not in self._checked_at and each not in self._tails]:
+            entries = self._access.ask(Describe(paths=wanted)).entries
+            self._take({path: each for path, each in entries.items() if each.size <= GUESSED_BYTES_MAX})
+
+    def fetch(self, query: Describe) -> None:
+        """Bring what a query describes up to date."""
+        answer = self._access.ask(query)
+        if answer.program and not shutil.which(answer.program):
+            raise ValueError(f"{answer.program} is not installed")
+        if self._tails & answer.entries.keys():
+            raise ValueError("it uses a file after appending to it")
+        self._appended.update(answer.append_only)
+        placed = self._workspace.entries() if not query.paths else {}
+        stale = [
+            each
+            for each in placed
+            if each not in self._checked_at or (each.rpartition(b"/")[0] or b".") in query.listed
+        ]
+        found = {
+            path: each for path, each in answer.entries.items()
+            if each.kind is not EntryKind.OMITTED or path not in self._checked_at
+        }  # fmt: skip
+        self._take(dict.fromkeys(stale, PathEntry(EntryKind.ABSENT)) | found)
+        for path in set(stale) - found.keys():
+            del self._checked_at[path]
+
+    def _take(self, described: Entries) -> None:
+        entries = self._workspace.outdated(described)
+        wanted: Entries = {}
+        size = 0
+        files = [(path, each) for path, each in entries.items() if each.content is None]
+        for number, (path, entry) in enumerate(files, 1):
+            wanted[path], size = entry, size + entry.size
+            if size > INLINE_BYTES_MAX / 2 or number == len(files):
+                entries |= self._access.ask(Read(wanted)).entries
+                wanted, size = {}, 0
+        self._workspace.update(entries)
+        now = time.monotonic()
+        self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}
+
+    def finish(self, *, commit: bool) -> None:
+        """End the call. The files that it used stay for the next one."""
+        self._check_closed()
+        seen = self._workspace.entries()
+        changes, missed = self._workspace.collect(ContentPacker(self._store), list(self._appended))
+        unused = [
+            path for path, each in seen.items() if path not in self._checked_at and each.kind is not EntryKind.OMITTED
+        ]
+        self._workspace.update(dict.fromkeys(unused if self._checked_at else seen, PathEntry(EntryKind.ABSENT)))
+        if missed:
+            raise ValueError(f"{shown(min(missed))}, which was not sent")
+        if not (changes or self.written):
+            return
+        name = shown(min(changes or self.written))
+        if not commit:
+            raise ValueError(f"{name}, and then fails")
+        before = {
+            each: msgspec.structs.replace(seen.get(each) or PathEntry(EntryKind.ABSENT), content=b"")
+            for path in changes
+            for each in (*parents(path), path)
+        }
+        try:
+            self._access.ask(Commit(changes, before, os.getpid()))
+        except ValueError as reason:
+            raise ValueError(f"{name}: {reason}") from None
+
+    def _check_closed(self) -> None:
+        """Raise if a file could still be written after the call."""
+        inside = os.path.join(self._workspace.folder, "")
+        for file in _psutil.Process().open_files() if self.may_hold_files else ():
+            if file.path.startswith(inside) and getattr(file, "mode", "w") != "r":
+                raise ValueError(f"{file.path.removeprefix(inside)}, and keeps it open")
