@@ -18,7 +18,7 @@ from tests.mesh.devices import Device, devices, open_mesh
 FILES = 20_000
 
 
-def _received(device: Device) -> int:
+def received_bytes(device: Device) -> int:
     lines = device.host.run(["cat", "/proc/net/dev"]).splitlines()
     return next(int(line.partition(":")[2].split()[0]) for line in lines if "eth0:" in line)
 
@@ -33,9 +33,9 @@ def two_hosts(_: argparse.Namespace) -> list[Verdict]:
         file_bytes = sum(each.stat().st_size for each in folder.rglob("*.txt")) / FILES
         open_mesh([home, other], "--slots", "1")
         for script in SCRIPTS:
-            before = _received(other)
+            before = received_bytes(other)
             home.tell("run", str(folder / f"{script}.wit"), "--root", str(folder), "--standbys", "0", patience_s=600)
-            received, shares = _received(other) - before, home.get("jobs")[0]["peers"]
+            received, shares = received_bytes(other) - before, home.get("jobs")[0]["peers"]
             print(
                 f"{script}: {shares}; {received / 1e6:.1f} MB sent, of {FILES * file_bytes / 1e6:.1f} MB in the folder"
             )

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
+    from meshwit.client.training.group import TrainingError, train
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
     from meshwit.lang.program import Program
     from meshwit.model.parameters import ParameterError
@@ -51,6 +52,8 @@ _HOMES = {
     "attach": "meshwit.client.mesh",
     "compile": "meshwit.client.session",
     "each": "meshwit.client.each.python_api",
+    "train": "meshwit.client.training.group",
+    "TrainingError": "meshwit.client.training.group",
     "jobs": "meshwit.client.mesh",
     "peers": "meshwit.client.mesh",
     "run": "meshwit.client.session",
@@ -73,6 +76,7 @@ __all__ = [
     "ScriptError",
     "Session",
     "TaskError",
+    "TrainingError",
     "aio",
     "attach",
     "compile",
@@ -85,6 +89,7 @@ __all__ = [
     "run",
     "run_async",
     "submit",
+    "train",
 ]
 
 

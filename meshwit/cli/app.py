@@ -37,6 +37,7 @@ COMMANDS = {
     "dashboard": "Open the dashboard to watch and manage devices and jobs.",
     "run": "Run a script and write its results to files.",
     "each": "Run a program once per input, on all devices.",
+    "train": "Run a torchrun script on several devices.",
     "render": "Render a Blender scene on all devices.",
     "blender": "Install the Blender add-on on this device.",
     "jobs": "Show the jobs of the mesh.",

@@ -145,7 +145,7 @@ class ChangeSet:
             self._undo.callback(target.unlink, missing_ok=True)
             cause = "changed while it ran" if was_sent else "exists, but was not sent to it"
             cause = "was also written by another run" if path in self._taken else cause
-            self._conflicts.append(f"{shown(path)} {cause}; its version is saved as {target.name}")
+            self._conflicts.append(f"{shown(path)} {cause}; its version is saved as {shown(os.fsencode(target.name))}")
         staged.replace(target)
 
     def _delete(self, path: bytes) -> None:

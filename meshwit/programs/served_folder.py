@@ -20,7 +20,7 @@ from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.programs.paths import below, shown
-from meshwit.programs.snapshots import FolderSnapshot, NotPortableError
+from meshwit.programs.snapshots import LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 
 SENT_BYTES_MAX: Final = 2 * 10**9
 """For one access. A call that needs more runs where the data is."""
@@ -37,6 +37,7 @@ class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
         listed: folders with their children.
         named, patterns: as if a command named them: with the contents of folders, and with `NAME.*`.
         command: a shell command, which also gets the folder's small files.
+        is_bulk: for long work, which is worth more data.
     """
 
     paths: list[bytes] = []
@@ -44,6 +45,7 @@ class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
     named: list[bytes] = []
     patterns: list[bytes] = []
     command: bytes = b""
+    is_bulk: bool = False
 
 
 class Read(msgspec.Struct, frozen=True, tag=1):
@@ -58,16 +60,19 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     entries: Entries
     seen: Entries
     process: int
+    label: str | None = None
+    """See `ChangeSet`."""
 
 
 FolderQuery: TypeAlias = Describe | Read | Commit
 
 
 class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The entries, or why the call must run on the caller's device. The other fields are those of `CommandNeeds`."""
+    """The entries, or why the call must run on the caller's device. The last fields are those of `CommandNeeds`."""
 
     entries: Entries = {}
     refusal: str = ""
+    conflicts: list[str] = []
     program: str = ""
     append_only: list[bytes] = []
 
@@ -108,7 +113,7 @@ class ServedFolder:
         patterns = [*map(os.fsdecode, query.patterns), *needs.patterns]
         entries = dict(snapshot.view([*named, *needs.paths], patterns).entries)
         entries |= snapshot.entries([*paths, *needs.append_only], listed)
-        limit = LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
+        limit = LAYER_BYTES_MAX if query.is_bulk else LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
         if len(entries) > LISTED_FILES_MAX or sum(each.size for each in entries.values()) > limit:
             raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
         program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
@@ -124,8 +129,8 @@ class ServedFolder:
 
     def _commit(self, query: Commit) -> FolderAnswer:
         with self._committing:
-            ChangeSet(self._folder, self._store, query.entries, query.seen, set(), None).apply()
-        return FolderAnswer()
+            conflicts = ChangeSet(self._folder, self._store, query.entries, query.seen, set(), query.label).apply()
+        return FolderAnswer(conflicts=conflicts)
 
     def _checked(self, paths: list[bytes]) -> list[str]:
         for path in paths:

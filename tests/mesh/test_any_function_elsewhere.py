@@ -621,7 +621,7 @@ def in_thread(_):
 
 def in_child(method):
     with multiprocessing.get_context(method).Pool(1) as pool:
-        return pool.apply(Path("note.txt").exists)
+        return pool.apply(Path("note").with_suffix(".txt").exists)
 
 for function, argument in (in_thread, None), (in_child, "fork"), (in_child, "spawn"):
     with meshwit.Executor(requires='peer == "d1"') as executor:

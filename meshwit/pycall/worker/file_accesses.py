@@ -40,7 +40,7 @@ class FileAccesses:
 
     def __init__(self, workspace: Workspace, store: BlobSource) -> None:
         self.access: FolderAccess | None = None
-        self._workspace, self._store = workspace, store
+        self._workspace, self.store = workspace, store
         self._mirror: FolderMirror | None = None
         self._lock = threading.RLock()
         self._busy_thread = 0
@@ -129,7 +129,7 @@ class FileAccesses:
         with self._lock:
             self._busy_thread = threading.get_ident()
             try:
-                self._mirror = self._mirror or FolderMirror(self._workspace, self._store, self.access)
+                self._mirror = self._mirror or FolderMirror(self._workspace, self.store, self.access)
                 yield self._mirror
             finally:
                 self._busy_thread = 0

@@ -21,6 +21,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from itertools import dropwhile
 from pathlib import Path
@@ -28,6 +29,7 @@ from types import BuiltinFunctionType, CodeType
 from typing import TYPE_CHECKING, Any, Final
 
 import meshwit
+from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
 from meshwit.peer.exec.task_failures import RunningTask
@@ -103,13 +105,13 @@ class ForeignFiles:
         files: fills the working directory.
     """
 
-    are_watched = False
-    """True in a process working for a remote caller."""
+    current: ForeignFiles | None = None
+    """Set in a process working for a remote caller."""
     call_failed = False
     """Set by a group of calls whose last one raised, and will be repeated."""
 
     def __init__(self, folder: Path, own: list[Path], modules: Path, files: FileAccesses | None = None) -> None:
-        ForeignFiles.are_watched = True
+        ForeignFiles.current = self
         self._arguments = folder, own, modules
         self._modules = os.path.realpath(modules)
         self._home = _as_folder(Path.home())
@@ -120,7 +122,7 @@ class ForeignFiles:
         others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
         temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
-        self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
+        self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM), "/bin/", "/sbin/")
         self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
         """A home folder may be inside a system folder, such as `/var/home`."""
         self._scratch = (*self._needed, *temporary, _as_folder("/var/tmp"), "/var/tmp/")
@@ -187,6 +189,17 @@ class ForeignFiles:
 
         return call
 
+    @contextmanager
+    def suspended(self) -> Iterator[tuple[FolderAccess, BlobSource, Path]]:
+        """Let a call of ours manage the caller's files itself, with a store and a scratch folder. Raises OSError."""
+        if not (self._files and self._files.access):
+            raise PermissionError("the caller's folder is not available to this device")
+        self._calls = False
+        try:
+            yield self._files.access, self._files.store, Path(self._here).parent
+        finally:
+            self._calls = True
+
     def _warn_leftover_file(self) -> None:
         """Warn once that a call left behind a file it named itself, e.g. in the temporary folder."""
         for path in self._written_now:
@@ -233,7 +246,7 @@ class ForeignFiles:
                 raise ValueError("it would find the files of another device")
             words = [os.fsdecode(each) for each in words]
             for each in filter(os.path.isabs, words):
-                self._check(each if self._relative(each) or each.startswith(self._free) else os.path.realpath(each))
+                self._check(each)
             files.start(words, folder)
         except (OSError, ValueError) as reason:
             self._refuse(f"{STARTS}: {reason}")

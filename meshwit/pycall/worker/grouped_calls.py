@@ -69,7 +69,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
         first: the first call's `map` index, used to label output.
     """
     function = fresh(function) if code is None else function_of(code)
-    function = _announcing(function, calls) if ForeignFiles.are_watched else function
+    function = _announcing(function, calls) if ForeignFiles.current else function
     values: list[Any] = []
     printed = ["", ""]
     capture = Capture.current
@@ -103,7 +103,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
             if text:
                 os.write(fd, text.encode())
     ForeignFiles.call_failed = failure is not None
-    return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
+    return GroupOutcome(values, clock() - began, None if ForeignFiles.current else failure)
 
 
 def _announcing(function: Callable[..., Any], calls: Iterable[Any]) -> Callable[..., Any]:

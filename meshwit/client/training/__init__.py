@@ -1,0 +1,1 @@
+"""`meshwit train`: a group of processes that start together."""

@@ -1,0 +1,132 @@
+"""The two calls that `meshwit train` makes on each device: `survey`, then `run_ranks`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import psutil
+
+from meshwit.lazy import is_installed
+from meshwit.programs.messages import EntryKind, PathEntry
+from meshwit.programs.served_folder import Describe
+from meshwit.programs.workspace import Workspace, remove_tree
+from meshwit.pycall.training.folder_sync import FolderSync
+from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.folder_mirror import FolderMirror
+from meshwit.system import SYSTEM
+
+POLL_S: Final = 0.1
+SYNC_S: Final = 1.0
+SYNC_SHARE_MAX: Final = 0.1
+"""Share of the time for finding and sending files."""
+
+
+class Endpoint(NamedTuple):
+    """How the other devices reach one device; `port` was free."""
+
+    address: str
+    interface: str
+    port: int
+
+
+class RankSet(NamedTuple):
+    """The processes of one device.
+
+    Attributes:
+        variables: for all of them; each also gets its ranks.
+        files: what they see besides the folder's small files.
+        log: a file in the caller's folder for their output.
+    """
+
+    arguments: Sequence[str]
+    first_rank: int
+    processes: int
+    variables: dict[str, str]
+    files: Sequence[str]
+    log: str
+
+
+def survey(towards: str, modules: Sequence[str]) -> Endpoint:
+    """Find this device's address on the way to another one. Raises OSError, and ImportError for a missing module."""
+    if missing := [each for each in modules if not is_installed(each)]:
+        raise ImportError(f"{', '.join(missing)} is not installed")
+    family = socket.AF_INET6 if ":" in towards else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as route, socket.socket(family) as free:
+        route.connect((towards, 9))  # this sends nothing
+        free.bind(("", 0))
+        address, port = route.getsockname()[0], free.getsockname()[1]
+    names = (name for name, some in psutil.net_if_addrs().items() if any(each.address == address for each in some))
+    return Endpoint(address, next(names, ""), port)
+
+
+def run_ranks(ranks: RankSet) -> tuple[int, int]:
+    """Run the processes until all have succeeded or one fails. Returns its rank and exit code."""
+    if (guard := ForeignFiles.current) is None:
+        with open(ranks.log, "ab", buffering=0) as log:
+            return _supervise(ranks, Path.cwd(), log.write, lambda: None)
+    with guard.suspended() as (access, store, scratch), contextlib.ExitStack() as stack:
+        workspace = Workspace(scratch, store)
+        stack.callback(remove_tree, workspace.private)
+        wanted = Describe(patterns=list(map(os.fsencode, ranks.files)), command=b"true", is_bulk=True)
+        FolderMirror(workspace, store, access).fetch(wanted)
+        omitted = [path for path, each in workspace.entries().items() if each.kind is EntryKind.OMITTED]
+        workspace.update(dict.fromkeys(omitted, PathEntry(EntryKind.ABSENT)))
+        sync = FolderSync(workspace, store, access, f"rank{ranks.first_rank}")
+        write = partial(sync.append, os.fsencode(ranks.log))
+        rank, code = _supervise(ranks, workspace.folder, write, partial(sync.send, _files_being_written))
+        for conflict in () if code else sync.send(set, is_last=True):
+            write(f"meshwit: rank {ranks.first_rank}: {conflict}\n".encode(errors="replace"))
+        return rank, code
+
+
+def _supervise(
+    ranks: RankSet, folder: Path, write: Callable[[bytes], object], sync: Callable[[], object]
+) -> tuple[int, int]:
+    with contextlib.ExitStack() as stack:
+        file = Path(stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)), "output")
+        output, printed = stack.enter_context(file.open("ab")), stack.enter_context(file.open("rb"))
+        processes = []
+        for local in range(ranks.processes):
+            rank = str(ranks.first_rank + local)
+            variables = {**os.environ, **ranks.variables, "RANK": rank, "ROLE_RANK": rank, "LOCAL_RANK": str(local)}
+            command = [sys.executable, "-u", *ranks.arguments]
+            processes.append(subprocess.Popen(command, cwd=folder, env=variables, stdout=output, stderr=output))
+            stack.callback(_kill, processes[-1])
+        sync_at = time.monotonic() + SYNC_S
+        while True:
+            time.sleep(POLL_S)
+            codes = [each.poll() for each in processes]
+            for chunk in iter(partial(printed.read, 1 << 20), b""):
+                write(chunk)
+            failed = [(ranks.first_rank + local, code) for local, code in enumerate(codes) if code]
+            if (began := time.monotonic()) >= sync_at and not failed:  # a killed process may have left half a file
+                sync()
+                sync_at = began + max(SYNC_S, min(60.0, (time.monotonic() - began) / SYNC_SHARE_MAX))
+            if failed or None not in codes:
+                return failed[0] if failed else (ranks.first_rank, 0)
+
+
+def _kill(process: subprocess.Popen[bytes]) -> None:
+    for each in SYSTEM.descendants(process.pid) if process.poll() is None else ():
+        with contextlib.suppress(psutil.Error):
+            each.kill()
+    process.kill()
+    process.wait()
+
+
+def _files_being_written() -> set[str]:
+    found: set[str] = set()
+    for process in SYSTEM.descendants(os.getpid()):
+        with contextlib.suppress(psutil.Error):
+            found.update(each.path for each in process.open_files() if getattr(each, "mode", "w") != "r")
+    return found

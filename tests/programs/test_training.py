@@ -1,0 +1,81 @@
+"""`meshwit train` and the training examples, on hosts without a shared disk."""
+
+from __future__ import annotations
+
+import shutil
+from importlib.util import find_spec
+
+import pytest
+
+from tests.mesh.devices import ROOT, wait_for
+from tests.netlab import require_netlab
+from tests.programs.hosts import Shell, own_devices
+
+pytestmark = pytest.mark.long
+EXAMPLES = ROOT / "examples" / "training"
+COUNTING = """
+import os, time, pathlib
+rank, size, restart = (os.environ[name] for name in ("RANK", "WORLD_SIZE", "TORCHELASTIC_RESTART_COUNT"))
+state = pathlib.Path("STATE".lower())
+print("rank", rank, "of", size, "finds", state.exists() and state.stat().st_size, os.path.getsize("data/big"))
+if restart == "0":
+    if rank == "0":
+        half = open("half", "wb", 0)
+        half.write(b"x")
+        state.write_bytes(bytes(2_000_000))
+    time.sleep(600)
+pathlib.Path("model").write_text("done")
+"""
+
+
+def needs(module):
+    return pytest.mark.skipif(not find_spec(module), reason=f"needs {module}")
+
+
+def test_a_failing_rank_fails_the_training(elsewhere):
+    (elsewhere.folder / "t.py").write_text("import os, sys\nassert os.environ['RANK'] != sys.argv[2], 'on purpose'")
+    done = elsewhere("meshwit train t.py -n 1", 1)
+    assert "on purpose" in done.stdout and "rank 1 on d1 ended with exit code 1" in done.stderr
+    assert "of 9999 processes" in elsewhere("meshwit train -n 9999 t.py", 1).stderr
+    assert set(elsewhere.files()) == {"t.py"}
+
+
+def test_the_group_restarts_from_the_checkpoint_of_a_lost_device(tmp_path):
+    require_netlab()
+    with own_devices(3, tmp_path) as made:
+        shell = Shell(tmp_path / "work", made[0])
+        (shell.folder / "t.py").write_text(COUNTING)
+        process = shell.start("mkdir data; truncate -s 3000000 data/big; meshwit train --requires 'not home' t.py")
+        first = next(line for line in process.stderr if "starting" in line).split(" on d")[1][0]
+        wait_for((shell.folder / "state").exists, "the checkpoint arrives")
+        made[int(first)].kill()
+        assert shell.finish(process).stdout.endswith("rank 0 of 1 finds 2000000 3000000\n")
+        assert shell.files()["model"] == b"done" and "half" not in shell.files()
+
+
+@needs("torch")
+def test_a_torchrun_script_reaches_the_same_weights(elsewhere):
+    shutil.copy(EXAMPLES / "ddp.py", elsewhere.folder)
+    elsewhere("GLOO_SOCKET_IFNAME=lo python -m torch.distributed.run --nproc-per-node 2 --master-port 29500 ddp.py")
+    done = elsewhere("mv checkpoint.pt by-hand; meshwit train --cores 1 ddp.py && cmp checkpoint.pt by-hand")
+    assert "1 on d0, 1 on d1" in done.stderr and "step 200 with 2 processes" in done.stdout
+
+
+@needs("sklearn")
+def test_averaging_survives_a_killed_device(tmp_path):
+    require_netlab()
+    with own_devices(3, tmp_path, "--slots", "1") as made:
+        shell = Shell(tmp_path / "work", made[0])
+        single = float(shell(f"python {EXAMPLES}/averaging.py --here").stdout.split()[-1])
+        process = shell.start(f"python {EXAMPLES}/averaging.py")
+        next(line for line in process.stdout if int(line.split()[0]) > 25_000)
+        made[1].kill()
+        shared = float(shell.finish(process).stdout.split()[-1])
+        print(f"accuracy: {shared} on three devices, {single} on one")
+        assert shared >= single - 1 > 94 and "d2" in made[0].get("jobs")[0]["peers"]
+
+
+@needs("sklearn")
+def test_the_search_finds_what_a_serial_one_finds(elsewhere):
+    serial = elsewhere(f"""sed 's/"meshwit"/"sequential"/' {EXAMPLES}/search.py | python""").stdout
+    assert elsewhere(f"python {EXAMPLES}/search.py").stdout == serial != ""
