@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from meshwit.peer.policy.job_policy import Person
+from meshwit.peer.worker.slot_shares import fair_shares
 from simulations.scenario import Figure, Run, Scenario
 from simulations.shared_mesh import QueuedStep, SharedMesh
 
@@ -15,13 +16,17 @@ LIMIT_S: Final = 20_000.0
 
 
 def play_studio(run: Run) -> None:
-    """Each person keeps 2 to 6 jobs submitted, with random priorities, until all are. One has twice the weight."""
+    """Each person keeps 2 to 6 jobs submitted, with random priorities, until all are. One has twice the weight.
+
+    The fair share is what a central scheduler could give at each moment: by weight, up to a person's unfinished items.
+    """
     simulation, rng = run.simulation, run.simulation.rng("studio")
     people = [Person(f"person{at}", weight=1.0 if at else 2.0) for at in range(PEOPLE)]
     mesh = SharedMesh(simulation, people, [(rng.choice((1, 2, 4, 8)), rng.uniform(0.5, 2)) for _ in range(run.size)])
     slots, count = sum(each.pool.size for each in mesh.workers.values()), JOBS_PER_PEER * run.size
     task_s = {each.id: rng.choice((3, 10, 30)) for each in people}
     used: Counter[str] = Counter()
+    due = dict.fromkeys(task_s, 0.0)
 
     def submit(person: str) -> None:
         if len(mesh.jobs) < count:
@@ -29,8 +34,12 @@ def play_studio(run: Run) -> None:
             mesh.submit(person, works, rng.choice((0, 0, 5, 1000)))
 
     def sample() -> None:
-        if len(mesh.jobs) < count:  # everyone still has work waiting
-            used.update(mesh.slots_in_use())
+        used.update(mesh.slots_in_use())
+        demands: Counter[str] = Counter()
+        for job in mesh.jobs:
+            demands[job.person] += job.scheduler.unsettled
+        for person, share in fair_shares(slots, demands, {each.id: each.weight for each in people}).items():
+            due[person] += share
         if sum(job.scheduler.pending_count for job in mesh.jobs if job.ended_at is None):
             run.sample("busy while work waits", 100 * mesh.slots_in_use().total() / slots)
 
@@ -42,7 +51,7 @@ def play_studio(run: Run) -> None:
     simulation.run_until(lambda: sum(job.ended_at is not None for job in mesh.jobs) == count, LIMIT_S, 5.0)
     run.sample("unfinished jobs", count - sum(job.ended_at is not None for job in mesh.jobs))
     for person in people:
-        fair = used.total() * person.weight / sum(each.weight for each in people)
+        fair = due[person.id] * used.total() / sum(due.values())
         run.sample("deviation from the fair share", 100 * abs(used[person.id] / fair - 1))
     for job in mesh.jobs:
         run.sample("wait at the head of its owner's queue", _wait_at_head(job, mesh.jobs))

@@ -11,6 +11,7 @@ of its grant unused is **satisfied**: it keeps the grant, so that more work can 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -57,6 +58,7 @@ class SlotGrants:
         self.resources = ResourceLedger(steps)
         self.limits = SlotLimits(me)
         self._history = ShareHistory(me)
+        self._shares: dict[str, float] = {}
         self._is_contested = False
         self._turned_at = 0.0
 
@@ -118,6 +120,9 @@ class SlotGrants:
             and not (step.opened.one_at_a_time and step.running)
             and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.allowed))
         ]
+        if self._is_contested and ready:
+            unreserved = self._unreserved(steps, cores)
+            ready = [step for step in ready if step.cores <= unreserved[step.person]]
         ready = self.resources.admitted(ready)
         chosen = min(
             ready,
@@ -127,6 +132,21 @@ class SlotGrants:
         if chosen is not None:
             self._history.served(chosen.person)
         return chosen
+
+    def _unreserved(self, steps: list[HostedStep], free: int) -> dict[str, int]:
+        """The free slots that each person may take, after those who lag more.
+
+        A person's next batch may still be on its way. Without the reservation, short tasks would lose their slot to a
+        long one each time they end.
+        """
+        lacking: Counter[str] = Counter()
+        for step in steps:
+            if step.allowed > len(step.running):
+                lacking[step.person] += (step.allowed - len(step.running)) * step.cores
+        found = {}
+        for person in self._shares:
+            found[person], free = free, free - lacking[person]
+        return found
 
     def tick(self, now: float) -> list[Effect]:
         """Begin the next turn if it is due, and redistribute the slots."""
@@ -219,7 +239,9 @@ class SlotGrants:
             cores = min(own, key=lambda step: step.rank).cores
             self.limits.demands[person] = math.ceil(shares[person] / cores), sum(len(step.running) for step in own)
             demands[person] = min(demands[person], allowance * cores)
-        shares = self._history.ordered(fair_shares(self.slots, demands, weights) if tasks_max else shares, used, now)
+        shares = self._shares = self._history.ordered(
+            fair_shares(self.slots, demands, weights) if tasks_max else shares, used, now
+        )
         return share_slots(self.slots, claims, self._history.turn, self.memory_bytes, shares, tasks_max)
 
 
