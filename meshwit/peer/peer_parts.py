@@ -284,6 +284,7 @@ class Parts:
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self.people.mark_last_admin()
         await self.bulletin.flush()
         await self.jobs.save_experience()
         await self.contact.finder.close()
@@ -475,6 +476,7 @@ class Parts:
     async def _save_experience(self) -> None:
         while True:
             await asyncio.sleep(SAVE_EXPERIENCE_EVERY_S)
+            self.people.mark_last_admin()
             await self.jobs.save_experience()
 
     # --- membership --------------------------------------------------------------------------------------------------

@@ -82,3 +82,23 @@ def test_members_of_an_older_mesh_become_one_persons_when_their_owner_says_so(re
         old.tell("expel", "den", "--yes")
         wait_for(lambda: own(lap) == {"lap"}, "it is its person's last device", lap)
         assert lap.peers()["lap"]["person"], "the device that vouched for it is gone, and it is still hers"
+
+
+@pytest.mark.long
+def test_an_older_peer_joins_with_a_role_and_is_held_to_it(released: Path, tmp_path: Path) -> None:
+    require_netlab()
+    script = tmp_path / "roots.wit"
+    script.write_text('Job:Roots() { Return(Python.Call("math:sqrt", [9])); }')
+    with members(tmp_path, {"den": TODAY, "old": released}) as (den, old):
+        den.up("--new", "--slots", "1", "--functions", "math")
+        den.wait_until_up()
+        old.up("--slots", "1", "--invite", den.asked("invite", "--token", "--role", "member")["text"])
+        wait_until_all_know([den, old])
+        _, person = den.asked("people")["people"]
+        assert (person["role"], person["devices"][0]["enforces"]) == ("member", False)
+        assert "3" in old.tell("run", str(script))
+        assert den.asked("jobs")["jobs"][0]["owner"] == "old"
+        den.tell("people", "set", "old", "--role", "viewer")
+        assert "a viewer may not submit jobs" in old.run("run", str(script)).stderr
+        old.tell("expel", "den", "--yes")
+        assert den.asked("people")["people"][0]["role"] == "admin"

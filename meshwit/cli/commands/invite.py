@@ -50,6 +50,11 @@ def invite(
         mine = mine or (not (token or as_json or role) and is_mine("the new device"))
         role = role or (None if mine or as_json else default_role(client))
         made = client.invite("token" if token else "code", hours or 24.0, mine=mine, role=role)
+        devices = [each for person in client.people() for each in person.devices] if token and role else []
+        if older := ", ".join(shown(each.name) for each in devices if not each.enforces):
+            print(
+                f"warning: an older release ignores the role if it redeems the token: update {older}", file=sys.stderr
+            )
     if as_json:
         print(msgspec.json.encode(made).decode())
     elif token:

@@ -15,6 +15,7 @@ from meshwit.client.device.peer_names import shown
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.profile_marks import LAST_ADMIN_FILE
 
 
 class MeshDeparture(NamedTuple):
@@ -52,6 +53,9 @@ def _leave_offline(home: Path, confirm: Callable[[str], None]) -> MeshDeparture:
         meshes = ", ".join(sorted({shown(each.mesh_name) for each in store.memberships()}))
         if not meshes:
             return _reset_identity(store, confirm)
+        if marks := [mark for each in profile_folders(home) if (mark := each / LAST_ADMIN_FILE).exists()]:
+            hint = f"start its peer and appoint another, or delete {marks[0]} to leave anyway"
+            raise CommandError("this is the last device of the last admin", hint, ExitCode.FAILED)
         console.say(
             f"no peer is running here: the membership of {meshes} is deleted from the disk, without notifying "
             "other peers. To\ncome back, this device has to join again. If it was expelled, it gets a new key "

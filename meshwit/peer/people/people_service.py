@@ -19,6 +19,7 @@ from meshwit.peer.policy.roles import MeshRole, Right
 from meshwit.peer.trust.certificates import Chain, decode_chain, expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import read_expulsion
+from meshwit.peer.trust.profile_marks import LAST_ADMIN_FILE
 from meshwit.peer.trust.role_table import SLOTS_MAX, WEIGHT_MAX, WEIGHT_MIN, RoleChange
 
 
@@ -155,10 +156,22 @@ class PeopleService:
 
     async def leave(self) -> None:
         """Record that this device leaves, unless the others would have no admin."""
-        if self._managers() == [self._me] and self._members().keys() & self._listed().keys() - {self._me}:
+        if self._is_last_admin():
             hint = "appoint another first: meshwit people set NAME --role admin"
             raise PeerError("this is the last device of the last admin", hint)
         await self._bulletin.publish(DEVICE, DeviceRecord(self._keeper.chain, has_left=True))
+
+    def mark_last_admin(self) -> None:
+        """Leave a mark for `meshwit leave` without a running peer."""
+        mark = self._keeper.folder / LAST_ADMIN_FILE
+        with contextlib.suppress(OSError):
+            if not self._is_last_admin() or self._keeper.key_is_copied:
+                mark.unlink(missing_ok=True)
+            elif not mark.exists():
+                mark.touch(0o600)
+
+    def _is_last_admin(self) -> bool:
+        return self._managers() == [self._me] and bool(self._members().keys() & self._listed().keys() - {self._me})
 
     def find(self, name: str) -> tuple[Person, list[PeerId]]:
         """The person with this id or name, or with a device of this name, and all their devices."""

@@ -220,7 +220,7 @@ class Timetable:
             is_keeper = own is not None or self._me == plan.ticket.device or self._is_needed(name, keepers, online)
             return HoldPlan(name) if is_keeper and now >= self._retry_at.get(name, 0.0) else None
         ready = [device for device, state in keepers.items() if state.is_ready]
-        starter = min(online & set(ready), key=lambda each: (each != plan.ticket.device, each), default=None)
+        starter = min(online & set(ready), key=lambda each: self._preference(name, each), default=None)
         is_forced = not plan.times.weekdays and self._policy.amendment(name, plan.ticket).start_now
         completed_at = self._completed_at(name)
         free_at = now if is_forced else None if completed_at is None else max(due, min(completed_at, now))
@@ -240,6 +240,11 @@ class Timetable:
         job = derived_id(name, int(due)) if plan.times.weekdays else name
         return StartRun(name, PlanProgress(False, due, missed, now, job))
 
+    def _preference(self, name: str, device: PeerId) -> tuple[bool, bool, int]:
+        """The submitter comes first, then its owner's devices: only under them does the job have its owner's rights."""
+        ticket = self.plans[name].ticket
+        return device != ticket.device, not self._policy.owns(device, ticket), scatter(name, device)
+
     def _completed_at(self, name: str) -> float | None:
         plan = self.plans[name]
         if not plan.after or self.progress(name).job:
@@ -256,7 +261,7 @@ class Timetable:
         able = [
             each for each in online - keepers.keys() if each in self._policy.devices and self._policy.may_stand_by(each)
         ]
-        return self._me in sorted(able, key=lambda device: scatter(name, device))[:missing]
+        return self._me in sorted(able, key=lambda each: self._preference(name, each))[:missing]
 
     def _publish(self, name: str, state: KeeperState, now: float) -> None:
         if self._board.read(f"keep:{name}", KeeperState).get(self._me) != state:

@@ -14,3 +14,7 @@ UNREACHABLE_FILE: Final = "unreachable"
 def is_marked(folder: Path) -> bool:
     """True if a profile's key was refused or copied, or its peer cannot reach a live member."""
     return any((folder / name).exists() for name in (REFUSED_FILE, COPIED_FILE, UNREACHABLE_FILE))
+
+
+LAST_ADMIN_FILE: Final = "last-admin"
+"""Present if the other members would have no admin without this peer."""

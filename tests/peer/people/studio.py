@@ -16,7 +16,7 @@ Job:Sleeps(Int:count, Double:seconds)
     ObjectCollection:slept = Grid.ForEach(each in Int.Range(0, count)) => Python.Call("time:sleep", [seconds]);
 }
 """
-OPTIONS = {"slots": 1, "functions": ("time",)}
+OPTIONS = {"slots": 1, "functions": ("time", "secrets")}
 
 
 async def studio(lab, **roles):

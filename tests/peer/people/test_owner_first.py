@@ -86,13 +86,15 @@ def test_an_item_that_gives_way_runs_later_without_counting_as_failed(in_lab):
 
 
 @pytest.mark.long
-def test_a_task_that_needs_more_than_the_memory_limit_is_refused(in_lab):
+def test_a_task_beyond_the_memory_limit_is_refused_or_killed(in_lab):
     async def test(lab):
         den, lap = await studio(lab, lap="member")
         await den.peer.parts.limits.change("", DeviceLimits(memory_bytes=2**27))
         await lab.until(lambda: den.id in lap.peer.parts.jobs.engine.leader_service.workers, "it can work")
         large = ON_DEN.replace("Retries: 0", 'Memory: "1GiB"')
         assert "offers 128" in (await (await submit(lap, 1, text=large)).outcome()).error.message
+        undeclared = ON_DEN.replace('"time:sleep", [seconds]', '"secrets:token_hex", [400000000]')
+        assert "more than 128 MiB" in (await (await submit(lap, 1, text=undeclared)).outcome()).error.message
 
     in_lab(test)
 

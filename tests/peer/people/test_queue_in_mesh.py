@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import time
 
+import msgspec
 import pytest
 
+from meshwit.lang.check.checker import compile_script
 from meshwit.model.job_options import JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.job_control import cancel_job, resume_job
 from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
-from tests.peer.people.studio import second_device, studio, submit, submit_with, view_when
+from meshwit.peer.replication.safety import Safety
+from meshwit.plugins.discovery import installed
+from tests.peer.people.studio import SLEEPS, second_device, studio, submit, submit_with, view_when
 
 CLOCKS = """
 Job:Sleeps(Int:count, Double:seconds)
@@ -177,5 +181,24 @@ def test_usage_stays_with_the_owner_after_a_takeover(in_lab):
             ("LAP", "shot", each.name) for each in lab.devices
         }
         assert not await usage(pad, "person")
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_a_run_that_two_keepers_start_becomes_one_job(in_lab):
+    """As after a partition: neither knows of the other's start."""
+
+    async def test(lab):
+        devices = await studio(lab, lap="member", desk="member")
+        keepers = [each.peer.parts.jobs.engine.replicated for each in devices[:2]]
+        program = compile_script(SLEEPS, installed().offer, "sleeps.wit")
+        spec, buffers = keepers[0].specify(program, "Sleeps", [30, 0.1], None, None, Safety(), JobOptions(), "")
+        for keeper in keepers:
+            keeper.begin(msgspec.structs.replace(spec, started_at=time.time()), program, [30, 0.1], buffers)
+        for device in devices:
+            await view_when(device, spec.id, lambda view: view.state == "completed")
+            assert (await outcome_of(device, spec.id)).variables["slept"] == [None] * 30
+        assert len({each.peer.parts.jobs.known_jobs.leader(spec.id) for each in devices}) == 1
 
     in_lab(test)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from meshwit.client.device.leaving import leave_mesh
+from meshwit.client.errors import CommandError
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_control import cancel_job, pause_job, resume_job
@@ -48,6 +50,9 @@ def test_only_admins_invite_change_and_remove(in_lab):
         await den.ended()
         with pytest.raises(PeerError, match="last admin"):
             await others[0].peer.leave()
+        await others[0].down()
+        with pytest.raises(CommandError, match="last admin"):
+            leave_mesh(lambda _: None, others[0].home)
 
     in_lab(test)
 
