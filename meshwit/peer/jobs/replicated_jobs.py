@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
@@ -102,7 +102,6 @@ class ReplicatedJobs:
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._jobs: dict[str, RunningJob] = {}
-        self._releases: deque[asyncio.TimerHandle] = deque()
         self._restarts: Counter[str] = Counter()
         self._prepared: dict[str, ir.Program | ScriptError] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -121,8 +120,6 @@ class ReplicatedJobs:
                 self._leader_service.perform(running, running.leader.tick(self._loop.time()))
             await asyncio.sleep(SETTLE_S)
         await self.replication.close()
-        for timer in self._releases:
-            timer.cancel()
         for running in list(self._jobs.values()):
             self._leader_service.step_down(running)
 
@@ -422,10 +419,9 @@ class ReplicatedJobs:
     def replicated(self, job: str) -> None:
         """Release a job that has ended: disk and standbys have all of it."""
         self._on_end(job)
-        self._releases.append(self._loop.call_later(RELEASE_S, self._release, job))
+        self._loop.call_later(RELEASE_S, self._release, job)
 
     def _release(self, job: str) -> None:
-        self._releases.popleft()
         for running in self._leader_service.ended:
             if running.id == job and isinstance(running.leader, ScriptLeader):
                 running.released = True
