@@ -29,15 +29,18 @@ def seconds(action: Callable[..., object], *arguments: object) -> float:
 
 def pairs(folder: Path) -> list[Verdict]:
     """From the start of `meshwit up` with the other side's token to a link; then a job from each side."""
-    times = []
+    times, after_start = [], []
     for one, other in itertools.combinations_with_replacement(KINDS, 2):
         with sites(folder / f"{one}-{other}", hub="cloud", a=one, b=other) as (lab, (hub, a, b)):
             meet_at(hub, [a], "--public-address", lab.routers["hub"].address, "--when", "never")
             b.up("--invite", a.token())
-            times.append(seconds(a.wait_for_route, b))
+            start_s = seconds(b.wait_until_up)
+            after_start.append(seconds(a.wait_for_route, b))
+            times.append(start_s + after_start[-1])
             a.work_with(b)
             b.work_with(a)
             print(f"{one} and {other}: {times[-1]:.1f} s, {a.link(b)['route']}", flush=True)
+    print(f"after the peer had joined and started: at most {max(after_start):.1f} s")
     return [at_most(f"linked by a token, slowest of {len(times)} pairs of routers", 5, max(times), "s")]
 
 

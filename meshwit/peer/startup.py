@@ -96,9 +96,10 @@ async def running_parts(
     saved = load_state(profile.folder)
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
-        saved, name=options.name, slots=options.slots, properties=options.properties or {},
+        saved.with_when(options.when or saved.when),
+        name=options.name, slots=options.slots, properties=options.properties or {},
         resources=options.resources or {}, sandbox=bool(options.sandbox), sandbox_limits=options.sandbox_limits,
-        functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
+        functions=options.functions or (), rests_until=rest_of_device(profile.folder),
         public_addresses=options.public_addresses or (), relay_rate=options.relay_rate,
     )  # fmt: skip
     save_state(profile.folder, chosen)  # admission may take days

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -44,6 +44,7 @@ class SavedState(msgspec.Struct, frozen=True):
         when: when it works for others.
         public_addresses: where other networks reach it.
         relay_rate: limit for relaying in Mbit/s; None if unset.
+        never_works: `--when never`. Older releases would discard the whole file if `when` had that value.
     """
 
     name: str = ""
@@ -53,12 +54,17 @@ class SavedState(msgspec.Struct, frozen=True):
     functions: tuple[str, ...] = ()
     freed_name: str = ""
     rests_until: float = 0.0
-    when: When = "always"
+    when: Literal["always", "idle", "plugged-in"] = "always"
     resources: dict[str, int] = {}
     sandbox: bool = False
     sandbox_limits: SandboxLimits | None = None
     public_addresses: tuple[tuple[str, int], ...] = ()
     relay_rate: Annotated[float, msgspec.Meta(ge=0)] | None = None
+    never_works: bool = False
+
+    def with_when(self, when: When) -> SavedState:
+        """A copy with this `--when` setting."""
+        return msgspec.structs.replace(self, when=self.when if when == "never" else when, never_works=when == "never")
 
     def completed(self, options: UpOptions) -> UpOptions:
         """Fill unset startup options from the saved ones."""
@@ -71,7 +77,7 @@ class SavedState(msgspec.Struct, frozen=True):
             resources=self.resources if options.resources is None else options.resources,
             sandbox=self.sandbox if options.sandbox is None else options.sandbox,
             sandbox_limits=options.sandbox_limits or self.sandbox_limits,
-            when=options.when or self.when,
+            when=options.when or ("never" if self.never_works else self.when),
             public_addresses=self.public_addresses if options.public_addresses is None else options.public_addresses,
             relay_rate=self.relay_rate if options.relay_rate is None else options.relay_rate,
         )

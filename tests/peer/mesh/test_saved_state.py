@@ -106,3 +106,10 @@ def test_a_further_peer_of_a_resting_device_rests_too(tmp_path):
         folder.mkdir(parents=True)
         save_state(folder, state)
     assert [rest_of_device(folder) for folder in (first, new, former)] == [9, 9, 0]
+
+
+def test_a_meeting_point_remembers_its_options(tmp_path):
+    save_state(tmp_path, SavedState(public_addresses=(("hub.example", 0),), relay_rate=0).with_when("never"))
+    options = load_state(tmp_path).completed(UpOptions())
+    assert (options.when, options.public_addresses, options.relay_rate) == ("never", (("hub.example", 0),), 0)
+    assert load_state(tmp_path).with_when("idle").completed(UpOptions()).when == "idle"
