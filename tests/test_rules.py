@@ -92,6 +92,7 @@ FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "
 FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench"}
 for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader"):
     FLOORS[name] = FLOORS[name] | {"meshwit.programs"}
+FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
 SHARED_MAY = {"meshwit.lang.control", *SHARED}
 """What the shared names may import: `Failure` crosses between peers."""
 

@@ -58,6 +58,7 @@ COMMANDS = {
     "examples": "List the example scripts, or copy one.",
     "new": "Create a package with a controller of your own.",
     "install": "Install a package with controllers on all of your devices.",
+    "update": "Install this device's version on your other devices.",
     "up": "Start a peer on this device: join a mesh, or create one.",
     "down": "Stop the peer of this device.",
     "rest": "Stop taking work from other devices for an hour.",

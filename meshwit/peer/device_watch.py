@@ -73,7 +73,7 @@ class DeviceWatch:
         self._folder = folder
         self._rests_until = load_state(folder).rests_until
         self._limits = DeviceLimits()
-        self._is_resting = False
+        self._is_resting = self._is_draining = False
 
     def apply(self, limits: DeviceLimits) -> None:
         """Put the owner's limits into force."""
@@ -93,6 +93,11 @@ class DeviceWatch:
         lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk cannot be written"
         self._look_at_load(probe_load())
         return f"this device {self._own_rest() or 'works for others again'}{lasts}"
+
+    def drain(self) -> None:
+        """Take no more work from others, because the peer will restart."""
+        self._is_draining = True
+        self._look_at_load(probe_load())
 
     def limit(self, slots: int) -> str:
         """Limit concurrent tasks until the peer stops. Returns a message."""
@@ -153,7 +158,7 @@ class DeviceWatch:
     def _look_at_load(self, load: DeviceLoad) -> None:
         hours = self._limits.hours or "always"
         off_hours = "" if datetime.now() in WorkingHours(hours) else f"is outside its working hours ({hours})"
-        own_rest = self._own_rest() or off_hours
+        own_rest = "is being updated" if self._is_draining else self._own_rest() or off_hours
         estimate = load
         if not load.load_known:  # at least do not measure beside this peer's own tasks
             running = self._own.profile.slots - self._engine.services.free_slots

@@ -7,6 +7,7 @@ to publish the load (`load_reports`).
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -46,6 +47,7 @@ from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.wire.addresses import Address
 from meshwit.system import SYSTEM
+from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, update_state
 from meshwit.version import __version__
 
 MEET_EVERY_S: Final = 0.01
@@ -53,6 +55,8 @@ SEEN_WITHIN_S: Final = 0.5
 """Time in which multicast finds members nearby, also those that have moved to another address."""
 LEAVE_AFTER_S: Final = 0.5
 """Time for other peers to learn that a leaving device no longer has an owner."""
+QUIET_LOOKS: Final = 3
+"""Checks without a task before an update, so that leaders can fetch the last results."""
 INSTALLS_EVERY_S: Final = 1.0
 """Polling interval for package folders; a check takes microseconds."""
 AWAY_SHOWN_S: Final = 60 * 86_400.0
@@ -140,6 +144,7 @@ class MeshPeer:
                 if not self._options.for_command:
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
                     parts.spawn(self._watch_installs(parts, profile.folder))
+                    parts.spawn(self._watch_updates(parts, profile.folder))
                 if not self._is_ready:
                     self._is_ready = True
                     ready(self)
@@ -162,11 +167,30 @@ class MeshPeer:
             await asyncio.sleep(INSTALLS_EVERY_S)
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.count_dependent_jobs():
-                self._event_feed.tell("installed", f"{changes}: restarting to use it")
-                self.starts_again = parts.jobs.refuses = True
-                runtime_file.write(folder, runtime_file.starting())  # before a client is refused: it then asks again
-                self.end()
+                self._restart(parts, folder, f"{changes}: restarting to use it")
                 return
+
+    async def _watch_updates(self, parts: Parts, folder: Path) -> None:
+        """Restart for a staged update, once this peer leads no job and has finished its tasks."""
+        if os.environ.get(TRIAL_VARIABLE):
+            parts.device_watch.drain()
+            self.end()
+        services, quiet_looks = parts.jobs.engine.services, 0
+        while quiet_looks < QUIET_LOOKS:
+            await asyncio.sleep(INSTALLS_EVERY_S)
+            is_due = not services.leader_service.jobs and update_state(parts.me) == WAITING
+            if is_due:
+                parts.device_watch.drain()
+            is_quiet = is_due and all(each.state == "idle" for each in services.worker_service.lanes())
+            quiet_looks = quiet_looks + 1 if is_quiet and not self.count_dependent_jobs() else 0
+        os.environ[DUE_VARIABLE] = parts.me
+        self._restart(parts, folder, "restarting to install another version of meshwit")
+
+    def _restart(self, parts: Parts, folder: Path, message: str) -> None:
+        self._event_feed.tell("installed", message)
+        self.starts_again = parts.jobs.refuses = True
+        runtime_file.write(folder, runtime_file.starting())  # before a client is refused: it then asks again
+        self.end()
 
     def _interrupted_jobs(self, parts: Parts, folder: Path) -> InterruptedJobs:
         name = parts.name_of(parts.me)

@@ -75,7 +75,7 @@ def install_wheel(name: str, data: bytes) -> None:
         wheel = Path(folder) / name
         wheel.write_bytes(data)
         verify_wheel(wheel)
-        _install("--no-deps", "--force-reinstall", str(wheel))
+        install_packages("--no-deps", "--force-reinstall", str(wheel))
 
 
 def verify_wheel(wheel: Path) -> None:
@@ -98,7 +98,7 @@ def _install_dependencies(lines: list[str]) -> None:
     if wanted := sorted(set(map(str, _expand_meshwit(_applicable(lines, ()))))):
         with tempfile.TemporaryDirectory() as folder:
             (Path(folder) / "meshwit.txt").write_text("\n".join(_constraints()), encoding="utf-8")
-            _install("--constraint", "meshwit.txt", *wanted, cwd=folder)  # uv splits this path at spaces
+            install_packages("--constraint", "meshwit.txt", *wanted, cwd=folder)  # uv splits this path at spaces
 
 
 def _applicable(lines: Iterable[str], extras: Collection[str]) -> list[Requirement]:
@@ -143,7 +143,8 @@ def _constraints() -> list[str]:
     return sorted(found)
 
 
-def _install(*arguments: str, cwd: str | None = None) -> None:
+def install_packages(*arguments: str, cwd: str | None = None) -> None:
+    """Run `pip install` for this environment. Raises InstallError."""
     _run_installer(["install", *arguments], ["pip", "install", *arguments], cwd)
 
 

@@ -16,10 +16,12 @@ from meshwit.cli.hosting.json_log import JsonLog
 from meshwit.cli.hosting.up_screens import Screen
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.awaited_frames import resume_in_background
+from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
 from meshwit.system import SYSTEM
+from meshwit.updates.staging import DUE_VARIABLE
 
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
@@ -106,12 +108,15 @@ async def _run(
 
 
 def restart_process() -> NoReturn:
-    """Re-exec this process with the same command, keeping its terminal and PID."""
+    """Re-exec this process with the same command, keeping its terminal and PID. Installs an update that is due."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()
     os.environ.pop("MESHWIT_INVITE", None)
-    os.execv(sys.executable, [sys.executable, *as_member(sys.orig_argv[1:])])
+    command = [sys.executable, *as_member(sys.orig_argv[1:])]
+    if peer := os.environ.pop(DUE_VARIABLE, ""):
+        lazy_module("meshwit.updates.installation").install_update(peer, command)
+    os.execv(sys.executable, command)
 
 
 def as_member(arguments: Sequence[str]) -> list[str]:

@@ -61,3 +61,8 @@ def pick(name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
 def shown(name: str) -> str:
     """Sanitize a device's self-chosen name to one line."""
     return one_line(name, NAME_CHARS_MAX)
+
+
+def only_on(name: str) -> str:
+    """The requirement for the user's own device of that name."""
+    return f"mine and peer == '{name}'" if '"' in name else f'mine and peer == "{name}"'

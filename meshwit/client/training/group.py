@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.bench.cores import usable_cores
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.console import log_warning
+from meshwit.client.device.peer_names import only_on
 from meshwit.client.executor.executor import Executor
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.model.display_text import count_text, one_line
@@ -191,8 +192,7 @@ class _Attempt:
         return self._on(device).options(cores=cores * count, gpus=count * self._wanted.gpu).submit(run_ranks, ranks)
 
     def _on(self, device: PeerView) -> Executor:
-        quote = "'" if '"' in device.name else '"'
-        conditions = f"peer == {quote}{device.name}{quote} and mine" if self._peer else "", self._wanted.requires
+        conditions = only_on(device.name) if self._peer else "", self._wanted.requires
         return self._executor.options(requires=" and ".join(f"({each})" for each in conditions if each))
 
     def _online(self) -> list[PeerView]:

@@ -82,7 +82,7 @@ _OF_PYTHON: Final = frozenset({
     "linecache", "tokenize", "inspect", "traceback", "warnings", "ctypes.util", "platform", "sysconfig", "pkgutil",
     "zipimport", "site", "threadpoolctl", "importlib._bootstrap", "importlib._bootstrap_external", "importlib.metadata",
     "_frozen_importlib", "_frozen_importlib_external", "meshwit.plugins.wheels", "matplotlib",
-    "matplotlib.font_manager",
+    "matplotlib.font_manager", "meshwit.updates.staging", "meshwit.updates.own_wheel",
 })  # fmt: skip
 """Modules that access files for their own purposes."""
 

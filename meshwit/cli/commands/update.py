@@ -1,0 +1,22 @@
+"""`meshwit update`: bring this device's version to your other devices."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from meshwit.cli.command_line import Argument, CommandLine
+from meshwit.cli.local_peer import errors_reported
+from meshwit.client.device.updating import update_devices
+
+app = CommandLine()
+
+
+@app.command()
+def update(names: Annotated[list[str] | None, Argument("DEVICE", "By default all of yours.")] = None) -> None:
+    """Install this device's meshwit on your other devices, one at a time.
+
+    Each device finishes its running tasks first. If the new version does not start there, the device returns to its
+    previous one, and the update stops.
+    """
+    with errors_reported(False):
+        update_devices(names or ())

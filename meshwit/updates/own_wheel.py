@@ -1,0 +1,65 @@
+"""Packs the meshwit that is running into a wheel, whether it is installed or a checkout."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import io
+import zipfile
+from importlib import metadata
+from pathlib import Path
+from typing import Final, NamedTuple
+
+_PACKAGE: Final = Path(__file__).parents[1]
+_WHEEL: Final = "Wheel-Version: 1.0\nGenerator: meshwit\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+
+
+class OwnWheel(NamedTuple):
+    """A wheel. `digest` covers the package's files, since builds from git can share a version."""
+
+    version: str
+    digest: str
+    data: bytes
+
+    @property
+    def name(self) -> str:
+        """Its file name."""
+        return f"meshwit-{self.version}-py3-none-any.whl"
+
+
+def is_checkout() -> bool:
+    """True if meshwit runs from its sources, which an update must not replace."""
+    return Path(str(metadata.distribution("meshwit").locate_file("meshwit"))).resolve() != _PACKAGE.resolve()
+
+
+def own_wheel() -> OwnWheel:
+    """Raises OSError, and ImportError if meshwit is not installed."""
+    installed = metadata.distribution("meshwit")
+    examples = _PACKAGE.parent / "examples" if is_checkout() else _PACKAGE / "examples"
+    files = {
+        f"{prefix}/{file.relative_to(folder).as_posix()}": file.read_bytes()
+        for prefix, folder in (("meshwit", _PACKAGE), ("meshwit/examples", examples))
+        for file in folder.rglob("*")
+        if file.is_file() and file.parent.name != "__pycache__"
+    }
+    digest, about = hashlib.sha256(_record(files)).hexdigest(), f"meshwit-{installed.version}.dist-info"
+    for name in (
+        "METADATA",
+        "entry_points.txt",
+        *(f"licenses/{each}" for each in installed.metadata.get_all("License-File", [])),
+    ):
+        files[f"{about}/{name}"] = (installed.read_text(name) or "").encode()
+    files[f"{about}/WHEEL"] = _WHEEL.encode()
+    files[f"{about}/RECORD"] = _record(files) + f"{about}/RECORD,,\n".encode()
+    with zipfile.ZipFile(packed := io.BytesIO(), "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+        for name, data in files.items():
+            archive.writestr(name, data)
+    return OwnWheel(installed.version, digest, packed.getvalue())
+
+
+def _record(files: dict[str, bytes]) -> bytes:
+    return b"".join(
+        b'"%s",sha256=%s,%d\n'
+        % (name.encode(), base64.urlsafe_b64encode(hashlib.sha256(data).digest())[:-1], len(data))
+        for name, data in sorted(files.items())
+    )
