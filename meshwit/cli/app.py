@@ -73,6 +73,7 @@ COMMANDS = {
     "expel": "Remove another device from the mesh permanently.",
     "leave": "Remove this device from the mesh permanently.",
     "forget": "Remove an absent peer from the list.",
+    "cluster": "Start peers on Slurm, Dask, Ray or ssh hosts when work waits.",
     "bench": "Measure how fast this device is.",
     "top": "Show devices and jobs live.",
     "metrics": "Print metrics for Prometheus.",

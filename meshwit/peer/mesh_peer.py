@@ -141,7 +141,7 @@ class MeshPeer:
                 self._merge,
             ) as parts:
                 self._parts = parts
-                if not self._options.for_command:
+                if not (self._options.for_command or self._options.ends_at):
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
                     parts.spawn(self._watch_installs(parts, profile.folder))
                     parts.spawn(self._watch_updates(parts, profile.folder))

@@ -230,6 +230,7 @@ class Parts:
         if self.me in self.keeper.membership.expelled:  # expelled during startup
             self._on_expelled(self.keeper.membership.mesh_name)
         await self.contact.finder.start(self.port, [*self._options.peers, *contacts])
+        self.contact.on_temporary_gone = self.persons.forget
         self.device_watch = DeviceWatch(
             self.contact, self._own, jobs.engine, self.benchmark_service, self.when,
             DeviceEvents(self.notices, self.home.folder), self.keeper.folder,

@@ -41,7 +41,7 @@ from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
 from meshwit.peer.mesh.membership.reply_exchange import plan_exchange
 from meshwit.peer.mesh.own_member import OwnMember
-from meshwit.peer.mesh.profile import MemberProfile, encode, plain
+from meshwit.peer.mesh.profile import ENDS_AT, MemberProfile, encode, plain
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
@@ -291,6 +291,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
     usable = installed().usable()
     found = (
         {"peer": name, "peer.started": int(time.time()), FINDS_PROGRAMS: True}
+        | ({ENDS_AT: int(options.ends_at)} if options.ends_at else {})
         | device_supply(options.resources or {}, known_gpus().found).capabilities()
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)

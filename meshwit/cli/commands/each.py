@@ -12,6 +12,7 @@ from typing import Annotated, Final
 
 import click
 
+from meshwit.bench.durations import parse_duration
 from meshwit.bench.resources import parse_resources
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
@@ -22,7 +23,7 @@ from meshwit.client.each import detaching
 from meshwit.client.each.command_job import CommandInputs, CommandJob
 from meshwit.client.each.commands import job_streams
 from meshwit.client.each.halting import Halting
-from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs, parse_timeout
+from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs
 from meshwit.client.each.printing import say
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
@@ -154,7 +155,7 @@ def each(
             raise ValueError("--header takes only `:`")
         parse_jobs(jobs or "0", 1)
         halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
-        options = CommandOptions(include or (), variables, in_place, parse_timeout(timeout))
+        options = CommandOptions(include or (), variables, in_place, parse_duration(timeout, "--timeout") or None)
         needed = parse_resources(
             cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()
         )

@@ -14,6 +14,7 @@ from typing import Any, Final, NoReturn
 
 from meshwit.cli.hosting.json_log import JsonLog
 from meshwit.cli.hosting.up_screens import Screen
+from meshwit.client.clusters.cluster_files import cluster_folders
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.awaited_frames import resume_in_background
 from meshwit.lazy import lazy_module
@@ -73,6 +74,9 @@ async def _run(
     def up(running: RunnablePeer) -> None:
         ready()
         if folder := own_folder(home_folder(options.home)):
+            for cluster in cluster_folders(folder):
+                with contextlib.suppress(OSError):
+                    cluster.start_supervisor()
             logs.append(JsonLog(folder))
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))

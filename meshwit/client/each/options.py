@@ -5,12 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from meshwit.client.each.inputs import BLOCK_BYTES_MAX
-
-_SECONDS: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400}
-_TIMEOUT_S_MAX: Final = 40 * 86_400
 
 
 class InputOptions(NamedTuple):
@@ -54,15 +51,6 @@ def parse_jobs(text: str, slots: int) -> int:
         raise ValueError(f"--jobs takes a number, such as 4, -1 or 50%, not {text!r}")
     count = max(1, slots * int(found[2]) // 100) if found[3] else int(found[2])
     return max(1, slots + int(f"{found[1]}{count}")) if found[1] else count
-
-
-def parse_timeout(text: str) -> float | None:
-    """`90`, `1.5m` or `1h30m`; None if empty. Raises ValueError."""
-    parts = re.findall(r"(\d*\.?\d+)([smhd]?)", text.lower())
-    seconds = sum(float(number) * _SECONDS[unit] for number, unit in parts)
-    if "".join(map("".join, parts)) != text.lower() or seconds > _TIMEOUT_S_MAX:
-        raise ValueError(f"--timeout takes a duration of up to 40 days, such as 90, 10m or 1h30m, not {text!r}")
-    return seconds or None
 
 
 def parse_block(text: str) -> int:

@@ -37,6 +37,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         public_addresses: where other networks reach it, port 0 for its own; None for the previous ones.
         relay_rate: limit for relaying in Mbit/s, 0 for no relaying; None for the previous one.
         map_port: ask the router to forward a port.
+        ends_at: when a temporary peer will leave, in seconds since 1970.
     """
 
     home: Path | None = None
@@ -60,6 +61,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     public_addresses: tuple[tuple[str, int], ...] | None = None
     relay_rate: float | None = None
     map_port: bool = False
+    ends_at: float = 0.0
 
 
 class JoinPrompt(Protocol):

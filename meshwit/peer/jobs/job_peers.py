@@ -6,6 +6,7 @@ its member record is known; a change of its slots, capabilities, controllers or 
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from functools import partial
 
@@ -83,10 +84,12 @@ class JobPeers:
         path = self._offered_paths[peer] = self._roster.paths.get(peer)
         # A resting peer gets no new tasks, but it may finish those that it runs.
         resting = known.load is not None and bool(known.load.resting)
+        ends = member.capabilities.get(profile.ENDS_AT)
         leader_service.worker_changed(
             WorkerPeer(
                 peer, member.name or short(peer), 0 if resting else member.slots, member.capabilities,
                 member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer), path=path,
+                ends_at=ends - time.time() + time.monotonic() if isinstance(ends, int) else None,
             )
         )  # fmt: skip
 
@@ -103,6 +106,7 @@ class JobPeers:
                 member is not None
                 and member.when != "never"
                 and member.meshwit
+                and profile.ENDS_AT not in member.capabilities
                 and self._services.policy.may_stand_by(peer)
             ):
                 known = self._roster.known_peer(peer)

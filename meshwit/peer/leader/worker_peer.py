@@ -39,6 +39,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     plain_results: bool = False
     """It must return the results of Python calls without pickle."""
     path: NetworkPath | None = None
+    ends_at: float | None = None
+    """When a temporary peer will leave, by the leader's clock."""
 
     @property
     def takes_files(self) -> bool:

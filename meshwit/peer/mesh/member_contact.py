@@ -156,6 +156,7 @@ class MemberContact:
         self._announced_load = AnnouncedLoad()
         self._loop = asyncio.get_running_loop()
         self._unlinked_at: dict[PeerId, float] = {}
+        self.on_temporary_gone: Callable[[PeerId], None] = lambda _: None
         self._forgotten: list[tuple[str, str, float]] = []
         self._notify = tell
         self._listener: ContactListener
@@ -267,6 +268,8 @@ class MemberContact:
         self.publish(profile.FORGOTTEN, profile.encode(profile.ForgottenProfile(tuple(self._forgotten))))
 
     def _drop(self, peer: PeerId) -> None:
+        if (member := self.roster.member(peer)) and profile.ENDS_AT in member.capabilities:
+            self.on_temporary_gone(peer)
         self.book.forget(peer)
         self._book_file.changed()
         self.gossip_service.run(lambda gossip, now: gossip.forget(peer, now))

@@ -29,6 +29,8 @@ CAPABILITIES_MAX: Final = 200
 CONTROLLERS_MAX: Final = 200
 ADDRESSES_MAX: Final = 16
 PENDING_MAX: Final = 16
+ENDS_AT: Final = "peer.ends"
+"""The capability that marks a temporary peer; see `UpOptions.ends_at`."""
 FORGOTTEN_MAX: Final = 32
 
 P = TypeVar("P", bound=msgspec.Struct)

@@ -152,6 +152,15 @@ class GridScheduler:
         """Treat the items as having side effects from now on."""
         self._stragglers.has_side_effects = True
 
+    def generous_task_s(self, peer: PeerId) -> float:
+        """A duration that a task rarely exceeds on a peer, or else on the fastest one; 0 before any has ended."""
+        holders = [self._holders[peer]] if peer in self._holders else self._holders.values()
+        work = self._stragglers.total_work / max(1, self._count)
+        lengths = (
+            min(self._rates.generous_s(each.rate, work), 2 * work * self._forecast.pace_s(each)) for each in holders
+        )
+        return min(lengths, default=0.0) if self._rates.measured else 0.0
+
     def configure(self, config: SchedulerConfig) -> None:
         """Use these settings for further decisions."""
         self.config = self._forecast.config = config

@@ -162,6 +162,11 @@ class PersonBook:
         self._note(now)
         return ""
 
+    def forget(self, peer: PeerId) -> None:
+        """Drop a device that will never return, so that it takes no room among the owner's."""
+        self._claims.pop(peer, None)
+        self._since.pop(peer, None)
+
     def expel(self, expelled: Mapping[PeerId, int], now: float) -> None:
         """Set the expulsions currently in force."""
         self._expelled = expelled

@@ -284,6 +284,11 @@ class WorkerService:
         if room > 0:
             self._perform(self.host.next_batches(room))
 
+    @property
+    def is_preparing(self) -> bool:
+        """True while it fetches or checks something for a step."""
+        return bool(self._tasks)
+
     def lanes(self) -> list[Lane]:
         """Current task of each worker process."""
         return self.pools.lanes(lambda step: self._activities.get(step, ""))

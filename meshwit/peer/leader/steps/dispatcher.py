@@ -233,11 +233,20 @@ class Dispatcher:
         self._set_slots(step, peer, slots, now)
 
     def _set_slots(self, step: StepRun, peer: PeerId, slots: int, now: float) -> None:
-        self.carry_out(step, step.scheduler.slots_changed(peer, self._usable(step, peer, slots), now), now)
+        self.carry_out(step, step.scheduler.slots_changed(peer, self._usable(step, peer, slots, now), now), now)
 
-    def _usable(self, step: StepRun, peer: PeerId, slots: int) -> int:
+    def _usable(self, step: StepRun, peer: PeerId, slots: int, now: float) -> int:
         """Slots of a worker that a step may use now."""
+        if self._leaves_too_soon(step, peer, now):
+            step.leaving.add(peer)
+            return 0
+        step.leaving.discard(peer)
         return 0 if self.paused or (step.number, peer) in self._barred else step.slots_of(slots)
+
+    def _leaves_too_soon(self, step: StepRun, peer: PeerId, now: float) -> bool:
+        if (worker := self.workers.get(peer)) is None or worker.ends_at is None:
+            return False
+        return now + (step.settings.timeout_s or step.scheduler.generous_task_s(peer)) > worker.ends_at
 
     def bar(self, step: StepRun, errors: Mapping[PeerId, str], now: float) -> bool:
         """Leave peers out of a step for a while: each failed items that others finished, with that error.
@@ -274,6 +283,8 @@ class Dispatcher:
         for step in list(self.steps.values()):
             if peer in step.workers:
                 self.carry_out(step, step.scheduler.heard(peer, now), now)
+                if self._leaves_too_soon(step, peer, now) != (peer in step.leaving):
+                    self._set_slots(step, peer, step.workers[peer], now)
 
     def _join(self, step: StepRun, worker: WorkerPeer, now: float) -> None:
         peers_max = step.settings.peers_max
@@ -287,7 +298,7 @@ class Dispatcher:
             step.judge = worker.id
         if isinstance(memory := (worker.capabilities or {}).get("memory"), int):
             step.memory_of[worker.id] = memory
-        usable = self._usable(step, worker.id, worker.slots)
+        usable = self._usable(step, worker.id, worker.slots, now)
         prior = worker.speed_at(step.activity)
         if step.settings.resources.cores >= ALL_CORES and prior.error >= BENCHMARK_ERROR:  # measured for one core
             prior = msgspec.structs.replace(prior, per_s=prior.per_s * max(1, worker.slots))

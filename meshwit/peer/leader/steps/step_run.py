@@ -58,6 +58,7 @@ class StepRun:
         done: number of items with an outcome; `failed` counts those without a value.
         fault: the item that ended the step, and why.
         workers: eligible peers and the slots they grant; `away` holds the lost ones.
+        leaving: temporary peers that have too little time left for a task.
         opened: peers that know of the step; `given_to` holds those that ever got items.
         begun_on: peers that have reported the start of a batch.
         memory_of: bytes of memory of each peer, where known.
@@ -110,6 +111,7 @@ class StepRun:
         self.failed = 0
         self.fault: tuple[int, TaskFault] | None = None
         self.workers: dict[PeerId, int] = {}
+        self.leaving: set[PeerId] = set()
         self.away: set[PeerId] = set()
         self.opened: set[PeerId] = set()
         self.given_to: set[PeerId] = set()

@@ -136,6 +136,11 @@ class PersonKeeper:
             return f"{name} and this device are {book.own.name}'s: each can run any code on the other"
         return f"{name} must confirm: run `meshwit mine` there"
 
+    def forget(self, device: PeerId) -> None:
+        """See `PersonBook.forget`."""
+        self._book.forget(device)
+        self._changed()
+
     def admitted(self, device: PeerId, by: PeerId) -> None:
         """Claim a device admitted here, if `by`, one of the owner's devices, invited it as its own."""
         if self.is_own(by):

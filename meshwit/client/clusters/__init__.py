@@ -1,0 +1,1 @@
+"""Temporary peers on existing clusters: Slurm, Dask, Ray and ssh."""

@@ -1,0 +1,113 @@
+"""Temporary peers on real clusters, and the rules by which they start."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+from importlib.util import find_spec
+
+import psutil
+import pytest
+
+from meshwit.client.clusters.cluster_files import ClusterSettings, ClusterStatus
+from meshwit.client.clusters.scaling import Scaling
+from meshwit.peer.trust.membership import admits
+from meshwit.peer.trust.profile_store import read_membership
+from tests.mesh.devices import devices, open_mesh, wait_for
+from tests.netlab import require_netlab
+from tests.programs import real_clusters
+from tests.programs.hosts import Shell
+
+NEEDS = {
+    "ssh": shutil.which("sshd"),
+    "slurm": shutil.which("slurmd"),
+    "dask": find_spec("distributed"),
+    "ray": find_spec("ray"),
+}
+
+
+@pytest.fixture
+def cluster(request, tmp_path_factory):
+    require_netlab()
+    if not NEEDS[request.param]:
+        pytest.skip(f"needs {request.param}")
+    with devices(2, folder := tmp_path_factory.mktemp("c")) as (lab, (home, node)):
+        arguments = getattr(real_clusters, request.param)(node)
+        open_mesh([home], "--slots", "1")
+        yield lab, home, node, Shell(folder / "work", home), ["cluster", "add", *arguments, "--name", "lab"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", NEEDS, indirect=True)
+def test_peers_come_with_work_and_leave_nothing(cluster):
+    _, home, node, shell, add = cluster
+    failed = home.run(*add, "--python", "/absent/python", patience_s=200)
+    assert failed.returncode == 1 and "/absent/python" in failed.stderr, failed.stderr
+    assert "is connected" in home.tell(*add, "--idle", "6", "--max", "1", patience_s=200)
+    wait_for(lambda: set(home.peers()) == {"d0"}, "the idle peer is forgotten", home, patience_s=90)
+    job = shell.start("exec each --joblog log 'sleep 0.5; echo {} > {}' ::: {1..600}")
+    wait_for(lambda: b"lab-" in shell.files().get("log", b""), "a new peer works", home, node, patience_s=150)
+    (member,) = (read_membership(each) for each in node.folder.glob("t/meshwit-node-*/home/peers/*"))
+    assert "expired" in admits(member, member.chain, member.chain[-1].subject, time.time() + 14 * 3600)
+    lines = [" ".join(each.info["cmdline"] or ()) for each in psutil.process_iter(["cmdline"])]
+    assert {
+        each.rpartition("temporary_peer ")[2].isdecimal() for each in lines if "clusters.temporary_peer" in each
+    } == {True}
+    home.tell("cluster", "remove", "lab", patience_s=200)
+    job.terminate()
+    assert "failed" not in shell.finish(job, 130).stderr
+    assert set(home.peers()) == {"d0"} and json.loads(home.tell("cluster", "list", "--json")) == {"clusters": []}
+    wait_for(lambda: not [*node.folder.glob("t/meshwit*"), *node.folder.glob(".meshwit*")], "no file is left", node)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
+def test_a_peer_takes_no_task_that_outlasts_it(cluster):
+    _, home, _, shell, add = cluster
+    home.tell(*add, "--time", "10m", patience_s=200)
+    (shell.folder / "a.wit").write_text("""Job:Main(Double:limit) {
+        Trace(Grid.ForEach(n in Int.Range(0, 8), ProcessingOptions(TimeLimit: limit)) => Program.Run("sleep 0.7"));
+    }""")
+    assert "lab-" in shell("meshwit run a.wit --limit 60").stdout
+    assert "lab-" not in shell("meshwit run a.wit --limit 900").stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
+def test_the_trial_reports_a_node_behind_a_firewall(cluster):
+    _, home, node, _, add = cluster
+    rules = "add table inet f; add chain inet f o { type filter hook output priority 0; policy drop; }"
+    node.host.run(["nft", f"{rules}; add rule inet f o tcp sport 22 accept; add rule inet f o oifname lo accept"])
+    assert "cannot connect to the mesh at" in home.run(*add, patience_s=200).stderr
+
+
+def scaling():
+    status = ClusterStatus(has_worked=True)
+    made = Scaling(ClusterSettings(kind="slurm", name="a", tag="00", peers_max=3, slots=4), status)
+    assert made.decide({"job": 100}, 0) == (0, [])
+    return made, status
+
+
+def test_submissions_follow_the_waiting_work_up_to_the_cap():
+    made, _ = scaling()
+    assert [made.decide({"job": tasks}, 10)[0] for tasks in (1, 5, 100)] == [1, 2, 3]
+    made.submitted("a", 10)
+    assert made.decide({"job": 4}, 11) == made.decide({}, 12) == (0, [])
+    assert made.decide({}, 200) == (0, ["a"])
+
+
+def test_repeated_failures_stop_submissions():
+    made, status = scaling()
+    for now in (100, 200, 300):
+        assert made.decide({"job": 100}, now)[0]
+        made.submitted("a", now)
+        made.ended("a", now, error="no account")
+    assert made.decide({"job": 100}, 10_000) == (0, []) and status.error == "no account"
+
+
+def test_a_job_that_leaves_a_peer_idle_gets_no_other():
+    made, _ = scaling()
+    made.submitted("a", 10)
+    made.ended("a", 200, has_worked=False)
+    assert [made.decide({"job": 100, "other": 1}, now)[0] for now in (201, 210)] == [0, 1]
