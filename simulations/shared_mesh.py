@@ -72,6 +72,7 @@ class QueuedStep:
         self.ended_at: float | None = None
         self.scheduler = GridScheduler(strategy, len(works))
         self._mesh = mesh
+        self._grants: dict[PeerId, int] = {}
         self._opened_at: list[PeerId] = []
         self._wakes_at = float("inf")
         for name, worker in mesh.workers.items():
@@ -81,6 +82,13 @@ class QueuedStep:
     def report(self, method: Callable[..., list[sched.Effect]], *arguments: object) -> None:
         """Deliver a worker's message to a method of the scheduler."""
         self._mesh.simulation.after(DELAY_S, self.handle, partial(method, *arguments))
+
+    def granted(self, peer: PeerId, slots: int) -> None:
+        """As `Dispatcher.granted`."""
+        before, self._grants[peer] = self._grants.get(peer, slots), slots
+        self.handle(partial(self.scheduler.slots_changed, peer, slots))
+        if slots > before and not self.scheduler.pending_count:
+            self._send(peer, tasks.CancelItems(self.opened.step, tasks.NO_ITEMS))
 
     def handle(self, event: Callable[[float], list[sched.Effect]]) -> None:
         """Pass the time to an event of the scheduler, and perform its effects."""
@@ -137,6 +145,8 @@ class _Worker:
                 self._perform(self.host.assign(leader, message, (), now))
             case tasks.ReturnItems():
                 self._perform(self.host.return_items(leader, message))
+            case tasks.CancelItems() if message.items == tasks.NO_ITEMS:
+                self._perform(self.host.decline(leader, message.step, now))
             case tasks.CancelItems():
                 self._perform(self.host.cancel_items(leader, message))
             case tasks.CloseStep():
@@ -160,7 +170,7 @@ class _Worker:
         for effect in effects:
             match effect:
                 case do.SendToLeader(message=tasks.SlotsGranted(step=step, slots=slots)):
-                    self._report(step, GridScheduler.slots_changed, slots)
+                    self._mesh.simulation.after(DELAY_S, self._mesh.jobs[step].granted, self._name, slots)
                 case do.SendToLeader(message=tasks.ItemsReturned(step=step, items=returned)):
                     self._report(step, GridScheduler.taken_back, returned.numbers)
                 case do.SendToLeader(message=tasks.BatchesBegun(step=step, batches=[batch])):

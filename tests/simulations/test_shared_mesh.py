@@ -87,3 +87,13 @@ def test_a_single_item_runs_despite_a_limit_and_many_devices():
 def test_ten_people_share_a_small_mesh():
     played = play(Task(FAIR_SHARES.name, 1, FAIR_SHARES.sizes[0], 0.0))
     assert passed(FAIR_SHARES, [played]), [each.value(played.samples) for each in FAIR_SHARES.figures]
+
+
+@pytest.mark.parametrize("lengths", [(3, 60, 60), (60, 3, 60), (60, 60, 3)])
+def test_a_newcomer_gets_the_first_slot_that_frees_on_any_device(lengths):
+    mesh = mesh_of([A, B], 1, 1, 1)
+    mesh.submit("a", [*lengths, *[60] * 20])
+    mesh.simulation.run(1)
+    short = mesh.submit("b", [0.1])
+    mesh.simulation.run(5)
+    assert short.started_at == pytest.approx(3, abs=0.05)

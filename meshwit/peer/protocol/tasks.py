@@ -51,6 +51,9 @@ class Span(msgspec.Struct, frozen=True, array_like=True):
         return 0 <= self.count <= ITEMS_MAX and self.first >= 0
 
 
+NO_ITEMS: Final = Span()
+
+
 def span(numbers: Sequence[int]) -> Span:
     """Write item numbers as a message holds them."""
     if isinstance(numbers, range) and numbers.step == 1:
@@ -143,7 +146,7 @@ class ReturnItems(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class CancelItems(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Drop these items, which are settled elsewhere."""
+    """Drop these items, which are settled elsewhere. With `NO_ITEMS`, it declines slots that were just granted."""
 
     step: int
     items: Span

@@ -76,7 +76,8 @@ class HostedStep:
         number: of the step at this peer and in its pool.
         before: earlier numbers in the pool, as long as batches from then may run.
         granted: slots that its leader may fill; -1 before the first grant.
-        allowed: tasks that it may run now; fewer than `granted` if it `is_satisfied` (see `slot_grants`).
+        allowed: its part of the slots, in tasks.
+        offered: the part of that which is free; less than `granted` if it `is_satisfied` (see `slot_grants`).
         filled_at: when it last had a batch for each granted slot.
         person, rank: whose share it uses, and its place among that person's steps, from 0.
         queue: batches that the pool has not got, in order.
@@ -107,6 +108,7 @@ class HostedStep:
         "leader",
         "missing",
         "number",
+        "offered",
         "opened",
         "opening",
         "orphaned_at",
@@ -138,7 +140,7 @@ class HostedStep:
         self.scarce = opened.resources.kinds
         self.is_counted |= bool(self.scarce)
         self.granted = -1
-        self.allowed = self.rank = 0
+        self.allowed = self.offered = self.rank = 0
         self.person = ""
         self.is_satisfied = self.returns_files = False
         self.active_at = self.filled_at = now

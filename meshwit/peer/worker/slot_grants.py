@@ -44,6 +44,7 @@ class SlotGrants:
 
     Attributes:
         resting: the owner lets the device do nothing for others.
+        awaits_slots: a step is due slots that other tasks still occupy.
     """
 
     def __init__(
@@ -51,7 +52,7 @@ class SlotGrants:
     ) -> None:
         self.slots = self._slots_max = slots
         self.memory_bytes = memory_bytes
-        self.resting = False
+        self.resting = self.awaits_slots = False
         self.policy = JobPolicy()
         self._me = me
         self._steps = steps
@@ -118,11 +119,8 @@ class SlotGrants:
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)
             and not (step.opened.one_at_a_time and step.running)
-            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.allowed))
+            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.offered))
         ]
-        if self._is_contested and ready:
-            unreserved = self._unreserved(steps, cores)
-            ready = [step for step in ready if step.cores <= unreserved[step.person]]
         ready = self.resources.admitted(ready)
         chosen = min(
             ready,
@@ -132,21 +130,6 @@ class SlotGrants:
         if chosen is not None:
             self._history.served(chosen.person)
         return chosen
-
-    def _unreserved(self, steps: list[HostedStep], free: int) -> dict[str, int]:
-        """The free slots that each person may take, after those who lag more.
-
-        A person's next batch may still be on its way. Without the reservation, short tasks would lose their slot to a
-        long one each time they end.
-        """
-        lacking: Counter[str] = Counter()
-        for step in steps:
-            if step.allowed > len(step.running):
-                lacking[step.person] += (step.allowed - len(step.running)) * step.cores
-        found = {}
-        for person in self._shares:
-            found[person], free = free, free - lacking[person]
-        return found
 
     def tick(self, now: float) -> list[Effect]:
         """Begin the next turn if it is due, and redistribute the slots."""
@@ -162,8 +145,17 @@ class SlotGrants:
         """True if competing jobs take all slots."""
         return self._is_contested and not self.free
 
+    def account(self, now: float) -> None:
+        """Charge the running batches to their people; call before one ends."""
+        used: Counter[str] = Counter()
+        for step in self._steps() if self._is_contested else ():
+            if step.running:
+                used[step.person] += len(step.running) * step.cores
+        self._history.account(used, now)
+
     def share(self, now: float) -> list[Effect]:
         """Redistribute the slots and notify each leader whose grant changed."""
+        self.account(now)
         steps = self.hosted()
         # A step without slots gets no batches for that very reason; its turn shows whether it wants any.
         active = [
@@ -174,20 +166,35 @@ class SlotGrants:
         people = self._rank(active)
         claims = {step.number: self._claim(step, now) for step in active}
         allowed = self._divide(active, claims, people, now)
+        for step in steps:
+            step.offered = step.allowed = allowed.get(step.number, 0)
+        self.awaits_slots = self._is_contested and self._limit_to_free(active)
         effects: list[Effect] = []
         for step in steps:
-            step.allowed = allowed.get(step.number, 0)
             claim = claims.get(step.number)
-            keeps_grant = claim is None or (step.is_satisfied and step.allowed == claim.slots_max)
-            if step.allowed != step.granted and (self.rests_for(step) or not keeps_grant):
+            keeps_grant = claim is None or (step.is_satisfied and step.offered == claim.slots_max)
+            if step.offered != step.granted and (self.rests_for(step) or not keeps_grant):
                 if step.orphaned_at is None:
-                    effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, step.allowed)))
-                if step.granted <= 0 < step.allowed:
+                    effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, step.offered)))
+                if step.granted <= 0 < step.offered:
                     step.active_at = step.filled_at = now
-                step.granted = step.allowed
+                step.granted = step.offered
             if self._is_contested and len(step.running) > step.allowed and step.orphaned_at is None:
                 effects += _recall_excess(step)
         return effects
+
+    def _limit_to_free(self, steps: list[HostedStep]) -> bool:
+        """Offer steps only the slots that they use or that are free, the largest lag first; True if some must wait.
+
+        Items thus stay with their leader, and go to whichever device has a slot first. A step keeps the slot of a task
+        that has ended, or short tasks would lose theirs to a long one while their next batch is on its way.
+        """
+        free, places = self.free, {person: place for place, person in enumerate(self._shares)}
+        lacking = [step for step in steps if step.allowed > len(step.running)]
+        for step in sorted(lacking, key=lambda each: (places[each.person], each.rank)):
+            step.offered = min(step.allowed, len(step.running) + max(0, free) // step.cores)
+            free -= (step.allowed - len(step.running)) * step.cores
+        return free < 0
 
     def _rank(self, steps: list[HostedStep]) -> dict[str, Person]:
         """Set each step's person and rank, and note whether jobs compete; return the people."""
@@ -228,9 +235,8 @@ class SlotGrants:
         tasks_max = {
             each.id: self.limits.allowance(each.id, each.slots_max) for each in people.values() if each.slots_max
         }
-        used, demands = dict.fromkeys(people, 0), dict.fromkeys(people, 0)
+        demands = dict.fromkeys(people, 0)
         for step in steps:
-            used[step.person] += len(step.running) * step.cores
             demands[step.person] += claims[step.number].slots_max * step.cores
         shares = fair_shares(self.slots, demands, weights)
         self.limits.demands = {}
@@ -240,7 +246,7 @@ class SlotGrants:
             self.limits.demands[person] = math.ceil(shares[person] / cores), sum(len(step.running) for step in own)
             demands[person] = min(demands[person], allowance * cores)
         shares = self._shares = self._history.ordered(
-            fair_shares(self.slots, demands, weights) if tasks_max else shares, used, now
+            fair_shares(self.slots, demands, weights) if tasks_max else shares, now
         )
         return share_slots(self.slots, claims, self._history.turn, self.memory_bytes, shares, tasks_max)
 

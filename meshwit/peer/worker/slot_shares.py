@@ -155,13 +155,17 @@ class ShareHistory:
         for account in self._accounts.values():
             account.lag_at_turn = account.lag
 
-    def ordered(self, shares: Mapping[str, float], used: Mapping[str, int], now: float) -> dict[str, float]:
-        """Account for the slots `used` since the last call; return the new shares, newcomers first and then by lag."""
-        due = {person: share for person, share in self._shares.items() if share and person in self._accounts}
-        busy = sum(used.get(person, 0) for person in due) / sum(due.values()) if due else 0.0
+    def account(self, used: Mapping[str, int], now: float) -> None:
+        """Update the lags, given the slots that each person has used since the last call."""
+        due = {person: share for person, share in self._shares.items() if person in self._accounts}
+        busy = sum(used.get(person, 0) for person in due) / sum(due.values()) if any(due.values()) else 0.0
         for person, share in due.items():
             self._accounts[person].lag += (share * busy - used.get(person, 0)) * (now - self._at)
-        self._shares, self._at = shares, now
+        self._at = now
+
+    def ordered(self, shares: Mapping[str, float], now: float) -> dict[str, float]:
+        """Set the shares from now on, and return them in order: newcomers first, then by lag."""
+        self._shares = shares
         for person in shares:
             if person not in self._accounts:
                 self._accounts[person] = _Account(now)

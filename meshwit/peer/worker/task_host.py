@@ -161,6 +161,14 @@ class TaskHost:
         numbers = sorted(dropped)
         return [ForgetItems(number, numbers) for number in step.running]
 
+    def decline(self, leader: PeerId, number: int, now: float) -> list[Effect]:
+        """Pass on the slots for which a step's leader has no work."""
+        step = self._steps.get((leader, number))
+        if step is None:
+            return []
+        step.filled_at = step.active_at = -math.inf
+        return self.slot_grants.share(now)
+
     def close(self, leader: PeerId, message: CloseStep, now: float) -> list[Effect]:
         """Close a step."""
         step = self._steps.get((leader, message.step))
@@ -355,10 +363,12 @@ class TaskHost:
         return [SendToLeader(step.leader, ItemsReturned(step.opened.step, span(items)))]
 
     def batch_ended(self, number: int, now: float) -> list[Effect]:
-        """Drop a batch that will report nothing more, and pass on its slot if the step has no use for it."""
+        """Drop a batch that will report nothing more, and pass on its slot if that is now due to another step."""
         step = self._by_number.get(self.batches.step_number(number))
+        self.slot_grants.account(now)
         self.batches.ended(number, now)
-        return self.slot_grants.share(now) if step is not None and step.is_satisfied else []
+        is_wanted = self.slot_grants.awaits_slots or (step is not None and step.is_satisfied)
+        return self.slot_grants.share(now) if is_wanted else []
 
     def rest(self, resting: bool, now: float) -> list[Effect]:
         """Stop working for other peers, or start again."""

@@ -30,6 +30,7 @@ from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import (
+    NO_ITEMS,
     AssignBatch,
     BlobRef,
     CancelItems,
@@ -158,6 +159,8 @@ class WorkerService:
                 self._perform(self.host.assign(leader, message, buffers, now))
             case ReturnItems():
                 self._perform(self.host.return_items(leader, message))
+            case CancelItems() if message.items == NO_ITEMS:
+                self._perform(self.host.decline(leader, message.step, now))
             case CancelItems():
                 self._perform(self.host.cancel_items(leader, message))
             case CloseStep():

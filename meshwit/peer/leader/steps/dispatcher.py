@@ -27,7 +27,7 @@ from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
-from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems, span
+from meshwit.peer.protocol.tasks import NO_ITEMS, CancelItems, CloseStep, ReturnItems, span
 from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR
 from meshwit.peer.sched import effects as sched
 from meshwit.peer.sched.effects import Assign
@@ -229,8 +229,10 @@ class Dispatcher:
         step = self.steps.get(number)
         if step is None or peer not in step.workers:
             return
-        step.workers[peer] = slots
+        before, step.workers[peer] = step.workers[peer], slots
         self._set_slots(step, peer, slots, now)
+        if slots > before and peer in step.opened and (self.paused or not step.scheduler.pending_count):
+            self._effects.append(SendToWorker(peer, CancelItems(number, NO_ITEMS)))
 
     def _set_slots(self, step: StepRun, peer: PeerId, slots: int, now: float) -> None:
         self.carry_out(step, step.scheduler.slots_changed(peer, self._usable(step, peer, slots, now), now), now)
