@@ -93,6 +93,9 @@ FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench"}
 for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader"):
     FLOORS[name] = FLOORS[name] | {"meshwit.programs"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
+FLOORS["meshwit.environments"] = SHARED | {"meshwit.bench"}
+for name in ("peer", "peer.exec", "peer.leader", "peer.protocol", "peer.worker", "plugins"):
+    FLOORS[f"meshwit.{name}"] = FLOORS[f"meshwit.{name}"] | {"meshwit.environments"}
 SHARED_MAY = {"meshwit.lang.control", *SHARED}
 """What the shared names may import: `Failure` crosses between peers."""
 
@@ -114,6 +117,7 @@ SHELLS = {
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",
+    "meshwit/peer/worker/step_environments.py",
     "meshwit/peer/protocol/route.py",
     "meshwit/peer/protocol/large_outcome.py",
 }

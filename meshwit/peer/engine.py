@@ -28,6 +28,7 @@ from meshwit.bench.resources import (
 )
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, DEFAULT_BYTES_MAX
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
@@ -106,6 +107,8 @@ class PeerSettings(msgspec.Struct, frozen=True):
     """Run the scripts of stored jobs in child processes."""
     resources: dict[str, int] = {}
     sandbox: Sandbox | None = None
+    environments_bytes: int = DEFAULT_BYTES_MAX
+    """Disk space for Python environments; 0 builds none."""
 
 
 class JobEngine:
@@ -177,6 +180,7 @@ class JobEngine:
         supply = device_supply(settings.resources, (await loop.run_in_executor(None, known_gpus)).found)
         self.capabilities = {"peer": self.name, FINDS_PROGRAMS: True} | found | allowed | supply.capabilities()
         self.capabilities |= settings.sandbox.capabilities() if settings.sandbox else {}
+        self.capabilities |= {BUILDS_ENVIRONMENTS: True} if settings.environments_bytes else {}
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
@@ -223,6 +227,7 @@ class JobEngine:
             supply=supply,
             pool_options=self._pool_options,
             sandbox=settings.sandbox,
+            environments_bytes=settings.environments_bytes,
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(device, self.mesh)

@@ -25,6 +25,7 @@ from meshwit.bench.program_requirements import FINDS_PROGRAMS
 from meshwit.bench.resources import (
     device_supply,
 )
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS
 from meshwit.extras import install_command
 from meshwit.lazy import is_installed
 from meshwit.model.records import RECORD_BYTES_MAX
@@ -101,6 +102,7 @@ async def running_parts(
         resources=options.resources or {}, sandbox=bool(options.sandbox), sandbox_limits=options.sandbox_limits,
         functions=options.functions or (), rests_until=rest_of_device(profile.folder),
         public_addresses=options.public_addresses or (), relay_rate=options.relay_rate,
+        environments_bytes=options.environments_bytes,
     )  # fmt: skip
     save_state(profile.folder, chosen)  # admission may take days
     membership = profile.load_membership()
@@ -296,6 +298,8 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )
+    if options.environments_bytes != 0:
+        found[BUILDS_ENVIRONMENTS] = True
     if sandbox := sandbox_of(options):
         found |= sandbox.capabilities()
     for more in usable.values():

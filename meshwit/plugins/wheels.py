@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
 import zipfile
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from configparser import ConfigParser
 from email import message_from_string
 from importlib import metadata
@@ -22,14 +21,13 @@ from typing import Final
 
 from packaging.requirements import InvalidRequirement, Requirement
 
+from meshwit.environments.installer import find_uv
 from meshwit.lazy import is_installed
 from meshwit.plugins.packages import GROUP
 from meshwit.version import __version__
 
 _STDERR_CHARS: Final = 2_000
 _RUNTIME_EXTRAS: Final = "blender,editor,matrices,media,render,tables"
-_UV_FOLDER: Final = "~/.local/bin"
-"""Where uv installs itself. The PATH of a service often lacks it."""
 _TRIAL: Final = """
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -62,6 +60,11 @@ def controllers_in(wheel: Path) -> list[str]:
     return [value.strip() for _, value in points.items(GROUP)] if points.has_section(GROUP) else []
 
 
+def requirements_of(wheel: Path) -> list[str]:
+    """What a wheel depends on."""
+    return message_from_string(_read_metadata(wheel, "METADATA")).get_all("Requires-Dist", [])
+
+
 def _read_metadata(wheel: Path, name: str) -> str:
     """Read a wheel's metadata file; empty if missing."""
     with zipfile.ZipFile(wheel) as archive:
@@ -69,19 +72,29 @@ def _read_metadata(wheel: Path, name: str) -> str:
         return "".join(archive.read(each).decode() for each in found)
 
 
-def install_wheel(name: str, data: bytes) -> None:
-    """Install a wheel's dependencies, then the wheel, even over the same version. Raises InstallError."""
+def install_wheel(name: str, data: bytes, offered: Mapping[str, bytes] | None = None) -> None:
+    """Install a wheel's dependencies, then the wheel, even over the same version. Raises InstallError.
+
+    `offered` has wheels by file name; if they suffice, no index is needed.
+    """
     with tempfile.TemporaryDirectory() as folder:
         wheel = Path(folder) / name
         wheel.write_bytes(data)
+        if offered:
+            for other, content in offered.items():
+                Path(folder, other).write_bytes(content)
+            links = f"--find-links={Path(folder).as_uri()}"
+            try:
+                _install_dependencies(requirements_of(wheel), links, "--no-index")
+            except InstallError:
+                _install_dependencies(requirements_of(wheel), links)
         verify_wheel(wheel)
         install_packages("--no-deps", "--force-reinstall", str(wheel))
 
 
 def verify_wheel(wheel: Path) -> None:
     """Install what a wheel depends on, and load its controllers as if it were installed. Raises InstallError."""
-    needed = message_from_string(_read_metadata(wheel, "METADATA")).get_all("Requires-Dist", [])
-    _install_dependencies(needed)
+    _install_dependencies(requirements_of(wheel))
     with tempfile.TemporaryDirectory() as folder:
         with zipfile.ZipFile(wheel) as archive:
             archive.extractall(folder)
@@ -93,12 +106,14 @@ def verify_wheel(wheel: Path) -> None:
         raise InstallError(f"its controller does not work: {fault} (the package consists of {', '.join(files)})")
 
 
-def _install_dependencies(lines: list[str]) -> None:
+def _install_dependencies(lines: list[str], *options: str) -> None:
     """Install requirements, unless they conflict with meshwit's. meshwit itself is never fetched."""
     if wanted := sorted(set(map(str, _expand_meshwit(_applicable(lines, ()))))):
         with tempfile.TemporaryDirectory() as folder:
             (Path(folder) / "meshwit.txt").write_text("\n".join(_constraints()), encoding="utf-8")
-            install_packages("--constraint", "meshwit.txt", *wanted, cwd=folder)  # uv splits this path at spaces
+            install_packages(
+                "--constraint", "meshwit.txt", *options, *wanted, cwd=folder
+            )  # uv splits this path at spaces
 
 
 def _applicable(lines: Iterable[str], extras: Collection[str]) -> list[Requirement]:
@@ -152,7 +167,7 @@ def _run_installer(for_pip: list[str], for_uv: list[str], cwd: str | None = None
     """Run pip, or uv in an environment without pip."""
     if is_installed("pip"):
         command = [sys.executable, "-m", "pip", "--disable-pip-version-check", *for_pip]
-    elif uv := shutil.which("uv") or shutil.which("uv", path=os.path.expanduser(_UV_FOLDER)):
+    elif uv := find_uv():
         command = [uv, *for_uv, "--python", sys.executable]
     else:
         raise InstallError(f"neither pip nor uv was found: {sys.executable} -m ensurepip")

@@ -72,6 +72,8 @@ class OperatingSystem(ABC):
     file_mapping_options: Mapping[str, Any] = {}
     """Arguments for `mmap.mmap` that save a descriptor."""
     opencl_library = ""
+    venv_python = "bin/python"
+    """The interpreter within a virtual environment."""
     own_group_options: Mapping[str, Any] = {"start_new_session": True}
     """`Popen` arguments for a child that leads a process group and has no terminal; ignored on Windows."""
     posix_shells: tuple[str, ...] = ("sh",)
@@ -136,8 +138,10 @@ class OperatingSystem(ABC):
 
     # Processes
 
-    def python_options(self, environment: Mapping[str, str], *, detached: bool = True) -> dict[str, Any]:
-        """`Popen` arguments for a command that starts with `sys.executable`.
+    def python_options(
+        self, environment: Mapping[str, str], *, detached: bool = True, venv: Path | None = None
+    ) -> dict[str, Any]:
+        """`Popen` arguments for a command that starts with `sys.executable`, or with the `venv_python` of a `venv`.
 
         The child has no window, and its pid is the interpreter's. A `detached` child leads a process group, outlives
         the terminal, and does not receive its Ctrl-C.

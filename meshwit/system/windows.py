@@ -42,6 +42,7 @@ class Windows(OperatingSystem):
 
     name, title = "windows", "Windows"
     opencl_library = "OpenCL.dll"
+    venv_python = "Scripts/python.exe"
 
     def version(self) -> str:
         # Since Python 3.12, platform.version() queries WMI, which is slow.
@@ -60,14 +61,21 @@ class Windows(OperatingSystem):
                 return float((ctypes.windll.kernel32.GetTickCount() - last[1]) & 0xFFFFFFFF) / 1000
         return None
 
-    def python_options(self, environment: Mapping[str, str], *, detached: bool = True) -> dict[str, Any]:
+    def python_options(
+        self, environment: Mapping[str, str], *, detached: bool = True, venv: Path | None = None
+    ) -> dict[str, Any]:
         # With DETACHED_PROCESS, each console program that the child starts would open a window.
         flags = subprocess.CREATE_NO_WINDOW | (subprocess.CREATE_NEW_PROCESS_GROUP if detached else 0)
-        interpreter = getattr(sys, "_base_executable", sys.executable)
-        if os.path.normcase(interpreter) == os.path.normcase(sys.executable):
+        launcher, interpreter = sys.executable, getattr(sys, "_base_executable", sys.executable)
+        if venv is not None:
+            launcher = interpreter = str(venv / self.venv_python)
+            for line in (venv / "pyvenv.cfg").read_text(encoding="utf-8").splitlines():
+                if line.startswith("home = "):
+                    interpreter = os.path.join(line.removeprefix("home = "), "python.exe")
+        if os.path.normcase(interpreter) == os.path.normcase(launcher):
             return {"env": environment, "creationflags": flags}
         # The python.exe of a venv only launches the interpreter with this variable. multiprocessing skips it too.
-        environment = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
+        environment = {**environment, "__PYVENV_LAUNCHER__": launcher}
         return {"env": environment, "creationflags": flags, "executable": interpreter}
 
     def end_group(self, pid: int, *, force: bool) -> None:

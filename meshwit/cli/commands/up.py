@@ -32,6 +32,7 @@ from meshwit.client.device.startup_lock import (
 )
 from meshwit.client.device.up_options import (
     PORT_MAX,
+    read_environments,
     read_functions,
     read_host,
     read_properties,
@@ -142,6 +143,12 @@ def up(
     map_port: Annotated[
         bool, Option("--map-port", help="Ask the router, by UPnP, to forward a port while this peer runs.")
     ] = False,
+    environments: Annotated[
+        str | None,
+        Option(
+            metavar="SIZE", help="Disk space for your programs' Python packages: 20GB at first, or off. Remembered."
+        ),
+    ] = None,
     relay_rate: Annotated[
         float | None,
         Option(
@@ -180,6 +187,7 @@ def up(
             public_addresses=read_public_addresses(public_address),
             relay_rate=read_relay_rate(relay_rate),
             map_port=map_port,
+            environments_bytes=read_environments(environments),
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")

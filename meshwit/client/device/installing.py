@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import io
 import tempfile
 import time
 from collections.abc import Iterator
@@ -13,11 +15,25 @@ from meshwit.client.connection.control_client import first_peer
 from meshwit.client.device.peer_names import shown
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
+from meshwit.environments.caller import package_folders
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS
+from meshwit.environments.inventory import inventory_of
+from meshwit.environments.recipes import lacking_wheels
+from meshwit.environments.repacking import write_wheel
 from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.plugins.packages import installed_packages
-from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, verify_wheel
+from meshwit.plugins.wheels import (
+    InstallError,
+    built_wheel,
+    controllers_in,
+    install_wheel,
+    requirements_of,
+    verify_wheel,
+)
 
+OFFERED_BYTES_MAX: Final = 200 * 10**6
+"""Larger dependencies are left to the index, since the others pass through memory."""
 INSTALLED_WITHIN_S: Final = 300.0
 STARTED: Final = "peer.started"
 """The capability holding a peer's start time."""
@@ -72,7 +88,9 @@ def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
         for device in devices:
             quote = "'" if '"' in device.name else '"'
             there = executor.options(requires=f"peer == {quote}{device.name}{quote}")
-            asked.append((device.name, there.submit(install_wheel, wheel.name, wheel.read_bytes())))
+            offered = _dependencies(wheel, there) if BUILDS_ENVIRONMENTS in device.capabilities else {}
+            more = [offered] if offered else []  # older peers lack this parameter
+            asked.append((device.name, there.submit(install_wheel, wheel.name, wheel.read_bytes(), *more)))
         for name, future in asked:
             try:
                 future.result(INSTALLED_WITHIN_S)
@@ -82,6 +100,17 @@ def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
         if failed:
             executor.cancel()
     return failed
+
+
+def _dependencies(wheel: Path, there: Executor) -> dict[str, bytes]:
+    """This device's copies of the dependencies that another device lacks, as wheels by file name."""
+    inventory, wheels = inventory_of(package_folders()), {}
+    pins = [each for each in inventory.pinned((), requirements_of(wheel), {}).pins if each.size <= OFFERED_BYTES_MAX]
+    with contextlib.suppress(Exception):  # any transport or file error: the device still has its index
+        for name, file in there.submit(lacking_wheels, pins).result(INSTALLED_WITHIN_S).items() if pins else ():
+            write_wheel(inventory.packages[name], content := io.BytesIO())
+            wheels[file] = content.getvalue()
+    return wheels
 
 
 def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bool) -> list[str]:

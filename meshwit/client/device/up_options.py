@@ -8,6 +8,7 @@ from meshwit.bench.capabilities import checked_properties
 from meshwit.bench.resources import (
     parse_supply,
 )
+from meshwit.bench.sizes import parse_size
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.wire.addresses import is_unrouted, normalised
@@ -56,6 +57,14 @@ def read_relay_rate(mbit: float | None) -> float | None:
     if mbit and not 1 <= mbit <= 100_000:
         raise CommandError(f"--relay-rate: {mbit:g} is out of range", "use 1 to 100000 Mbit/s, or 0 not to relay")
     return mbit
+
+
+def read_environments(text: str | None) -> int | None:
+    """Parse `--environments` into bytes. Raises CommandError."""
+    try:
+        return None if text is None else 0 if text in ("off", "0") else parse_size(text)
+    except ValueError as error:
+        raise CommandError(f"--environments: {error}", "for example, 20GB or off") from None
 
 
 def host_text(host: str, port: int) -> str:
@@ -143,6 +152,8 @@ def as_arguments(options: UpOptions) -> list[str]:
             arguments += ["--public-address", text]
     if options.relay_rate is not None:
         arguments += ["--relay-rate", str(options.relay_rate)]
+    if options.environments_bytes is not None:
+        arguments += ["--environments", f"{options.environments_bytes}B" if options.environments_bytes else "off"]
     if options.map_port:
         arguments.append("--map-port")
     if options.port:

@@ -27,6 +27,8 @@ from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
 from meshwit.client.working_alone import in_task, warn_unusable_members, warn_working_alone
 from meshwit.codec import CodecError
+from meshwit.environments.caller import describe_caller
+from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.job_messages import OpenStream
@@ -40,6 +42,7 @@ from meshwit.pycall.caller_state.program_state import (
     code_version,
     current_program,
     environment_version,
+    own_module_names,
     settings_version,
 )
 from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_function
@@ -77,16 +80,19 @@ class CallForm(NamedTuple):
         arguments: its argument count; see `lang.runtime.item_calls`.
         needs: requirement for other peers, besides the activity's.
         hint: what to do if no peer can run it.
+        is_internal: the functions are meshwit's own, and act on each peer's own environment.
     """
 
     activity: str
     arguments: int = 0
     needs: str = ""
     hint: str = ""
+    is_internal: bool = False
 
 
 BY_NAME: Final = "Python.Call"
 PICKLED: Final = CallForm("Python.CallPickled", 2, hint=NO_PICKLE)
+INTERNAL: Final = PICKLED._replace(is_internal=True)
 CODE_PICKLED: Final = CallForm("Python.CallPickled", 2, SAME_PYTHON, NO_PICKLE)
 BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
 
@@ -147,6 +153,8 @@ class CallStreams:
         """Worker processes clear function caches for each new id."""
         self.reuses_processes = False
         """True to share worker processes with the program's other executors that set this."""
+        self.declared: DeclaredNeeds | None = None
+        """The needs of a script that the calls start, which replace those of this program."""
         self._lock = threading.Lock()
         self._streams: dict[tuple[CallForm, StreamNeeds], tuple[CallerSnapshot, Stream]] = {}
         """Each stream with the caller snapshot it was opened for."""
@@ -315,7 +323,10 @@ class CallStreams:
 
     def _form_for(self, packed: PackedFunction) -> CallForm:
         """With a limit, all calls take one form: their stream counts the tasks."""
-        return PICKLED if packed.code is None and self._tasks_max is None else BY_VALUE
+        if packed.code is not None or self._tasks_max is not None:
+            return BY_VALUE
+        is_ours = str(getattr(packed.by_reference, "__module__", "")).startswith("meshwit.")
+        return INTERNAL if is_ours and self.declared is None else PICKLED
 
     def _packed(
         self, function: Callable[..., Any], packed: PackedFunction, call: Call, *, always_code: bool
@@ -366,7 +377,7 @@ class CallStreams:
             stream.convert = _unpickled
             stream.fault = self._task_exception
             if choose_route(CallPattern.SINGLE, self._pool, needs.retries) is CallRoute.DIRECT:
-                stream.shortcut = DirectCalls(stream, partial(self._lend, needs, snapshot))
+                stream.shortcut = DirectCalls(stream, partial(self._lend, form, needs, snapshot))
         elif form.activity == BY_NAME:
             stream.convert = with_own_arrays
             stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, snapshot)).again
@@ -383,7 +394,7 @@ class CallStreams:
         """Keep a stream for `wait` and `cancel`, and drop those that have ended. The caller holds the lock."""
         self._former = [*(each for each in self._former if not each.wait(0)), stream]
 
-    def _lend(self, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
+    def _lend(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         """A stream to this device alone."""
         if self._peer is not None:
             name = next(each.name for each in self._peer.peers() if each.me)
@@ -391,12 +402,16 @@ class CallStreams:
             needs = msgspec.structs.replace(
                 needs, requires=f"({needs.requires}) and {here}" if needs.requires else here
             )
-        return self._opened(PICKLED, needs, snapshot)
+        return self._opened(INTERNAL if form.is_internal else PICKLED, needs, snapshot)
 
     def _opened(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         calling = snapshot.programs.get(form.activity)
         if calling is None and form.activity.casefold().startswith("python."):
             calling = snapshot.programs[form.activity] = self._program(form)
+        if calling and form.activity == PICKLED.activity and not form.is_internal and (self._peer or self.declared):
+            sends_bytecode = form.needs == SAME_PYTHON or self._initializer is not None
+            python = describe_caller(own_module_names(), self.declared, sends_bytecode=sends_bytecode)
+            calling = msgspec.structs.replace(calling, python=python)
         if self._peer is None:
             return session.stream(
                 form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,

@@ -88,6 +88,7 @@ def train(
                 stack.enter_context(tempfile.TemporaryDirectory("", ".meshwit-train-", ".", ignore_cleanup_errors=True))
             )
             executor = stack.enter_context(Executor())
+            executor._streams.declared = source.needs
             attempt = _Attempt(executor, source, wanted, report)
             try:
                 members = attempt.choose(min_processes if restart else processes or min_processes, lost)

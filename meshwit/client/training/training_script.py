@@ -13,6 +13,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from meshwit.environments.descriptions import DeclaredNeeds
+from meshwit.environments.script_metadata import read_metadata
 from meshwit.programs.caller_folder import included_pattern
 from meshwit.programs.folder_listing import LISTED_MAX, FolderListing
 from meshwit.programs.snapshots import NotPortableError
@@ -24,6 +26,7 @@ class TrainingScript:
     Attributes:
         arguments: for the interpreter.
         modules: the packages that it and its neighbouring modules always import.
+        needs: those, and its inline metadata.
     """
 
     def __init__(self, script: Path, arguments: Sequence[str], include: Sequence[str]) -> None:
@@ -42,6 +45,10 @@ class TrainingScript:
                 sources += [each for each in own if each not in sources]
                 if not (own or (script.parent / name).is_dir() or name in (*self.modules, *sys.stdlib_module_names)):
                     self.modules.append(name)
+        declared = read_metadata(script)
+        self.needs = DeclaredNeeds(
+            declared.requirements, declared.requires_python, tuple(self.modules), is_subprocess=True
+        )
         for path, pattern in zip(include, self._included[1:], strict=True):
             if not any(glob.iglob(pattern, recursive=True)):
                 raise ValueError(f"there is no file or folder {path} to send")

@@ -38,6 +38,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         relay_rate: limit for relaying in Mbit/s, 0 for no relaying; None for the previous one.
         map_port: ask the router to forward a port.
         ends_at: when a temporary peer will leave, in seconds since 1970.
+        environments_bytes: disk space for Python environments, 0 to build none; None for the previous one.
     """
 
     home: Path | None = None
@@ -62,6 +63,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     relay_rate: float | None = None
     map_port: bool = False
     ends_at: float = 0.0
+    environments_bytes: int | None = None
 
 
 class JoinPrompt(Protocol):

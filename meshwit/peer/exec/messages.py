@@ -45,7 +45,9 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
         return (uncopied(self.header), found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 
 
-FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
+FailureKind: TypeAlias = Literal[
+    "raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable", "environment"
+]
 
 
 CUT_OFF: Final = "ForeignFileError"
@@ -58,12 +60,13 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         kind: ``raised`` by the activity; item or value ``unencodable``; step ``unloadable``; ``killed``: the worker
             process died of it, as often as its step allows; beyond its ``timeout`` or ``memory`` limit; ``unstartable``
-            worker processes.
+            worker processes; to be repeated in another ``environment``, only for steps with a `CallerPython`.
         type: qualified name of the exception; empty without one.
         message: a human-readable message.
         traceback: last lines, frames of the activity only; may be empty.
         pickled: see `PickledError`.
         span, called_in: the place in a job of the script that the task ran, see `lang.control.Failure`.
+        modules: see `PackageWatch.culprits`.
     """
 
     kind: FailureKind
@@ -73,6 +76,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     pickled: bytes = b""
     span: tuple[int, int] = (0, 0)
     called_in: tuple[int, ...] = ()
+    modules: tuple[str, ...] = ()
 
 
 class UnfitWorkerError(Exception):

@@ -78,6 +78,7 @@ class WorkerPool:
         memory_max_bytes: int | None = None,
         segments_bytes_max: int | None = None,
         pipe_threads: bool | None = None,
+        venv: Path | None = None,
     ) -> None:
         """Create a pool; no process starts yet.
 
@@ -93,6 +94,7 @@ class WorkerPool:
             memory_max_bytes: limit for a task without one of its own; by default nine tenths of the usable memory.
             segments_bytes_max: memory for large buffers in transit, per direction.
             pipe_threads: use threads for the pipes, as on systems whose loop cannot watch them.
+            venv: a built environment for the processes, instead of this one.
         """
         self.size: Final = usable_cores() if size is None else size
         self._core = PoolCore(self.size, idle_s=idle_s)
@@ -102,6 +104,7 @@ class WorkerPool:
         self._segments_bytes_max = segments_bytes_max or int(usable * SEGMENT_SHARE)
         self._root = directory or memory_root()
         self._config: dict[str, Any] = {"loader": loader, "codec": codec_factory, "codec_setup": codec_setup}
+        self._venv = venv
         self._crew = WorkerSupervisor(self.size, self._frame, self._exited, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)
         self._effects: deque[do.Effect] = deque()
@@ -129,6 +132,8 @@ class WorkerPool:
             "segments_bytes_max": self._segments_bytes_max // self.size,
             "segments_count_max": max(4, count_max // self.size),
         }
+        if self._venv is not None:
+            config.update(venv=self._venv, path=[], python_path=None)
         self._crew.open(self._directory, config)
 
     async def __aexit__(

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
 import meshwit
+from meshwit.environments import MANIFEST
 from meshwit.system import SYSTEM
 
 EARLY_MAX: Final = 4
@@ -74,8 +75,9 @@ def start(
     arguments: Sequence[str] = (),
     *,
     has_lifeline: bool = SYSTEM.has_lifeline,
+    venv: Path | None = None,
 ) -> StartedProcess:
-    """Start a process, which blocks for about a millisecond. Raises OSError."""
+    """Start a process, optionally in a built environment, which blocks for about a millisecond. Raises OSError."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
         their_in, our_out = _pipe(theirs, ours)
         our_in, their_out = _pipe(ours, theirs)
@@ -84,18 +86,27 @@ def start(
         if has_lifeline:
             their_lifeline, lifeline = _pipe(theirs, ours)
             options["pass_fds"] = (their_lifeline,)
-        root = str(Path(next(iter(meshwit.__path__))).parent)
-        path = os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
+        python = str(venv / SYSTEM.venv_python) if venv else sys.executable
         popen = subprocess.Popen(
-            [sys.executable, "-P", "-m", module, str(their_lifeline), *arguments],
+            [python, "-P", "-m", module, str(their_lifeline), *arguments],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,
-            **SYSTEM.python_options({**os.environ, "PYTHONPATH": path}),
+            **SYSTEM.python_options(_variables(venv), venv=venv),
             **options,
         )
         ours.pop_all()
     return StartedProcess(popen, our_out, our_in, lifeline)
+
+
+def _variables(venv: Path | None) -> dict[str, str]:
+    if venv is not None:
+        programs = os.pathsep.join((str((venv / SYSTEM.venv_python).parent), os.environ.get("PATH", os.defpath)))
+        kept = {name: text for name, text in os.environ.items() if name not in ("PYTHONPATH", "PYTHONHOME")}
+        return kept | {"VIRTUAL_ENV": str(venv), "PATH": programs}
+    # A built environment finds meshwit itself, and must not see the packages beside it.
+    root = "" if Path(sys.prefix, MANIFEST).exists() else str(Path(next(iter(meshwit.__path__))).parent)
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))}
 
 
 def _pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[int, int]:

@@ -14,6 +14,7 @@ from meshwit.lang.exception_messages import type_name
 from meshwit.outcome import PickledError
 from meshwit.peer.exec.messages import FailureKind, TaskFailure
 from meshwit.pycall import worker
+from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 
 _MESSAGE_CHARS_MAX: Final = 4096
 _TRACEBACK_FRAMES_MAX: Final = 12
@@ -39,7 +40,10 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
     failure = getattr(error, "failure", None)  # of a job of the script
     span, called_in = (failure.span, failure.called_in) if isinstance(failure, Failure) else ((0, 0), ())
     shown = message[:_MESSAGE_CHARS_MAX]
-    return TaskFailure(kind, type_name(error), shown, _traceback(error.__traceback__), pickled, span, called_in)
+    modules = PACKAGE_WATCH.culprits(error)
+    return TaskFailure(
+        kind, type_name(error), shown, _traceback(error.__traceback__), pickled, span, called_in, modules
+    )
 
 
 _OWN_FOLDERS: Final = tuple(

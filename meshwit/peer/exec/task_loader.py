@@ -38,9 +38,9 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
-from meshwit.pycall.pickling.package_versions import difference, loaded_packages
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.loaded_code import LoadedCode
+from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.program_settings import ProgramSettings
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpacked
@@ -109,6 +109,7 @@ class WorkerEnvironment(Codec):
             Capture.current.separate_stderr()
         self._use_environment(calling)
         self._use_folders(calling)
+        PACKAGE_WATCH.adopt(calling, self.packages_loaded)
         if self._multiprocessing is None:
             self._multiprocessing = TaskMultiprocessing(calling.get("authkey", b""), self.foreign_files)
         if not self._tenant:  # settings and the initializer may import libraries
@@ -126,7 +127,8 @@ class WorkerEnvironment(Codec):
                 with contextlib.suppress(OSError):  # a folder that was removed since: files there fail with their names
                     os.chdir(calling["folder"])
                 self._folder = calling["folder"]
-            path = calling["path"]
+            is_subprocess = calling.get("python") and calling["python"]["declared"]["is_subprocess"]
+            path = [] if is_subprocess else calling["path"]  # the script may need another Python than its caller
         else:
             path = [str(unpacked(self._blobs, each, self._scratch)) for each in calling["modules"]]
             if self.foreign_files is None:
@@ -287,30 +289,6 @@ def _keeps_local_value(own: str, wanted: str | None) -> bool:
     )
 
 
-def _with_equal_packages(
-    function: Callable[[Any], Any], packages: Mapping[str, str], workshop: WorkerEnvironment
-) -> Callable[[Any], Any]:
-    """Wrap a function to fail if it used a package version different from the caller's.
-
-    Third-party controllers are ignored: this process may have loaded them for earlier steps.
-    """
-    seen, reason = 0, ""
-    loaded_packages()  # notes the versions of what is loaded: a call may install others
-
-    def call(item: Any) -> Any:
-        nonlocal seen, reason
-        value = function(item)
-        if len(sys.modules) != seen:
-            controllers = workshop.packages_loaded
-            used = {name: version for name, version in packages.items() if name not in controllers}
-            seen, reason = len(sys.modules), difference(loaded_packages(), used)
-        if reason:
-            raise ValueError(f"has {reason}")
-        return value
-
-    return call
-
-
 _workshop: WorkerEnvironment | None = None
 
 
@@ -364,9 +342,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     )
     if _workshop.foreign_files is not None and calling is not None:
         access = folder_mirror.FolderAccess(*program["folder_access"]) if program.get("folder_access") else None
-        function = _workshop.foreign_files.checked(
-            _with_equal_packages(function, calling["packages"], _workshop), access
-        )
+        function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     function = THREADS.limited(function, program.get("cores", 0))
     if calling is None:
         return _workshop.with_environment(CallerEnvironment(**program.get("surroundings", {})), function)

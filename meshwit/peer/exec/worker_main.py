@@ -453,7 +453,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime) -> None:
     config = given or _read_config(fd_in)
     if config is None:
         return
-    sys.path[:] = config.path
+    sys.path[:] = config.path or sys.path
     if config.python_path is None:
         os.environ.pop("PYTHONPATH", None)
     else:

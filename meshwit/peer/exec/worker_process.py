@@ -83,7 +83,8 @@ class WorkerProcess:
             self.page = ProgressPage(self._page_path, create=True)
             ours.callback(self._clean)
             with capture_path.open("xb") as capture:
-                started = process_start.take(capture)
+                venv = config.pop("venv", None)
+                started = process_start.start(capture, venv=venv) if venv else process_start.take(capture)
             ours.pop_all()
         return started
 

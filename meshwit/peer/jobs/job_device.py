@@ -105,6 +105,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     package_change: Callable[[Sequence[str]], str] = lambda _: ""
     past: PastJobs | None = None
     store: BlobSource | None = None
+    environments_bytes: int = 0
     find_file: Callable[[str, int], Path | None] = lambda *_: None
     script_processes: ScriptHost | None = None
     """Run the scripts of stored jobs; None runs them in this process."""

@@ -20,6 +20,7 @@ from meshwit.bench.resources import (
 )
 from meshwit.bench.score_cache import default_folder, write_whole
 from meshwit.codec import Codec, CodecError
+from meshwit.environments.descriptions import DEFAULT_BYTES_MAX
 from meshwit.events import JobEvent, PeersLeftOut, Printed, StreamEvent
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
@@ -453,6 +454,7 @@ def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> 
     """Settings of the engine for a peer of a mesh. It has no roots, since each job names its own."""
     return PeerSettings(
         workers=slots,
+        environments_bytes=DEFAULT_BYTES_MAX if options.environments_bytes is None else options.environments_bytes,
         properties=dict(options.properties or {}),
         functions=options.functions or (),
         allow_pickle=options.allow_pickle,

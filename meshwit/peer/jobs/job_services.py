@@ -28,12 +28,13 @@ from meshwit.peer.remote_jobs.client import RemoteJobsClient
 from meshwit.peer.worker.worker_service import WorkerService
 
 if TYPE_CHECKING:
-    from meshwit.peer.jobs import folder_service, replicated_jobs
+    from meshwit.peer.jobs import environment_service, folder_service, replicated_jobs
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
     from meshwit.peer.replication import replication_service
     from meshwit.peer.replication.replication_service import ReplicationService
     from meshwit.peer.replication.takeover_handler import TakeoverHandler
 else:  # a peer in no mesh stores no jobs
+    environment_service = lazy_module("meshwit.peer.jobs.environment_service")
     folder_service = lazy_module("meshwit.peer.jobs.folder_service")
     replicated_jobs = lazy_module("meshwit.peer.jobs.replicated_jobs")
     replication_service = lazy_module("meshwit.peer.replication.replication_service")
@@ -102,12 +103,20 @@ class JobServices:
         self._folders: folder_service.FolderService | None = None
         self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
         self.router.on_folder_message = lambda *message: self._folder_service().received(*message)
+        self._environments: environment_service.EnvironmentService | None = None
+        self.worker_service.environments.source = self._environment_service if device.environments_bytes else None
+        self.router.on_package_message = lambda *message: self._environment_service().received(*message)
         speeds = self.leader_service.speeds
         own = WorkerPeer(
             device.me, device.name, device.pool.size, device.capabilities, device.controllers,
             speed_at=partial(speeds.prior, device.me), home=True, own=True,
         )  # fmt: skip
         self.leader_service.worker_changed(own)
+
+    def _environment_service(self) -> environment_service.EnvironmentService:
+        if self._environments is None:
+            self._environments = environment_service.EnvironmentService(self._device, self.say, self._mesh.is_own)
+        return self._environments
 
     def _folder_service(self) -> folder_service.FolderService:
         assert self._device.store is not None
@@ -141,8 +150,9 @@ class JobServices:
         self.leader_service.close()
         self.worker_service.close()
         self.router.close()
-        if self._folders:
-            self._folders.close()
+        for service in (self._folders, self._environments):
+            if service:
+                service.close()
 
     # --- links -------------------------------------------------------------------------------------------------------
 
@@ -157,8 +167,9 @@ class JobServices:
         if self.replicated is not None:
             self.replicated.replication.unlinked(peer)
         self.remote_jobs.unlinked(peer)
-        if self._folders:
-            self._folders.unlinked(peer)
+        for service in (self._folders, self._environments):
+            if service:
+                service.unlinked(peer)
 
     def spoke(self, peer: PeerId) -> None:
         """A peer sent something, a piece of a large file included."""

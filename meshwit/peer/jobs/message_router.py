@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.remote_jobs import WatchMessage
@@ -91,6 +92,7 @@ class MessageRouter:
         self._leader_service = leader_service
         self._replication = replication
         self._followers = followers
+        self.on_package_message: Callable[..., None] = lambda *_: None
         self.on_folder_message: Callable[..., None] = lambda *_: None
         self._loop = asyncio.get_running_loop()
         self._sleeps = SleepDetector(wall)
@@ -136,6 +138,8 @@ class MessageRouter:
                     self._replication.received(peer, message, buffers)
                     if isinstance(message, LeaderNotice):
                         self._leader_spoke(peer, message)
+            case PackageRequest() | PackageResponse():
+                self.on_package_message(peer, message)
             case FolderRequest() | FolderResponse():
                 self.on_folder_message(peer, message, buffers)
             case _:

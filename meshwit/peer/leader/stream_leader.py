@@ -18,10 +18,12 @@ import msgspec
 
 from meshwit import events
 from meshwit.bench.allowed_functions import PICKLE, PLAIN, SANDBOX, with_any_function
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, CallerPython
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.task_packing import activities_in
+from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
@@ -67,6 +69,7 @@ class StreamLeader(Leader):
             any function if they meet the caller's requirements. Results are pickles, which can run arbitrary code
             in the caller, so other users' devices get such calls only if this one accepts pickles from all members,
             or if they have a sandbox: those return plain values.
+        python: the caller's, which its owner's devices can provide.
     """
 
     def __init__(
@@ -81,7 +84,9 @@ class StreamLeader(Leader):
         owners: Mapping[str, ControllerVersion] | None = None,
         estimates: ItemEstimates | None = None,
         for_program: bool = False,
+        python: CallerPython | None = None,
     ) -> None:
+        self._python = python
         self._estimates = estimates or ItemEstimates()
         self._activities = [call.activity for call in activities_in(task)]
         self._requires = str(settings.requires)
@@ -155,6 +160,13 @@ class StreamLeader(Leader):
             for note in report.notes:
                 self._notify(events.Traced(at=now - self._started, text=note, line=0))
             self._report_soon(now)
+        return self._take_effects()
+
+    def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
+        """Show the caller how a worker's environment progresses."""
+        if self.state is JobState.RUNNING and peer in self._step.workers:
+            text, name = f"{one_line(note, 300)}\n", self._name_of(peer)
+            self._notify(events.Printed(self._step.activity, None, -1, text, name, stderr=True, at=now - self._started))
         return self._take_effects()
 
     @property
@@ -258,6 +270,10 @@ class StreamLeader(Leader):
         capabilities = dict(worker.capabilities)
         if Permission.RUN_ANY_CODE in self._permissions(worker):
             capabilities = with_any_function(worker.capabilities, self._requires)
+            if self._python and self._python.sends_bytecode and BUILDS_ENVIRONMENTS in capabilities:
+                version = self._python.version.removesuffix("t")
+                if not str(capabilities.get("python")).startswith(f"{version}."):
+                    capabilities["python"] = version
         elif SANDBOX in capabilities and capabilities.get("peer") != self._home_name:
             return msgspec.structs.replace(
                 worker, capabilities=capabilities | {PICKLE: True}, plain_results=not is_trusted

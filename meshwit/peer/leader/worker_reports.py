@@ -14,6 +14,7 @@ from meshwit.peer.leader.effects import Effect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
+from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.value_effects import take_report
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import (
@@ -121,7 +122,9 @@ class WorkerReports:
                     self._take_results(peer, message, buffers, {})
             case BatchesBegun(step=step, batches=batches):
                 self._perform(job, leader.begun(step, peer, batches, now))
-            case SlotsGranted(step=step, slots=slots):
+            case SlotsGranted(step=step, slots=slots, note=note):
+                if note and isinstance(leader, StreamLeader):
+                    self._perform(job, leader.noted(peer, note, now))
                 self._perform(job, leader.granted(step, peer, max(0, slots), now))
             case ItemsReturned(step=step, items=items):
                 if items.sane:

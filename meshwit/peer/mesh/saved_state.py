@@ -44,7 +44,9 @@ class SavedState(msgspec.Struct, frozen=True):
         when: when it works for others.
         public_addresses: where other networks reach it.
         relay_rate: limit for relaying in Mbit/s; None if unset.
+    environments_bytes: int | None = None
         never_works: `--when never`. Older releases would discard the whole file if `when` had that value.
+        environments_bytes: see `UpOptions`.
     """
 
     name: str = ""
@@ -60,6 +62,7 @@ class SavedState(msgspec.Struct, frozen=True):
     sandbox_limits: SandboxLimits | None = None
     public_addresses: tuple[tuple[str, int], ...] = ()
     relay_rate: Annotated[float, msgspec.Meta(ge=0)] | None = None
+    environments_bytes: int | None = None
     never_works: bool = False
 
     def with_when(self, when: When) -> SavedState:
@@ -80,6 +83,7 @@ class SavedState(msgspec.Struct, frozen=True):
             when=options.when or ("never" if self.never_works else self.when),
             public_addresses=self.public_addresses if options.public_addresses is None else options.public_addresses,
             relay_rate=self.relay_rate if options.relay_rate is None else options.relay_rate,
+            environments_bytes=(self if options.environments_bytes is None else options).environments_bytes,
         )
 
 

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from meshwit.environments.descriptions import CallerPython
 from meshwit.lazy import lazy_pattern
 
 _OF_DEVICE: Final = lazy_pattern(
@@ -47,6 +48,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         separate_stderr: the caller reads stdout and stderr separately; see `meshwit.model.joined_output`.
         authkey: the `multiprocessing` key that its managers require; empty on other devices.
         serves_folder: its peer answers `FolderRequest`. An older peer drops this field.
+        python: lets its owner's devices build a matching environment; None to stay in those of the peers.
     """
 
     tenant: str
@@ -69,6 +71,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     separate_stderr: bool = False
     authkey: bytes = b""
     serves_folder: bool = False
+    python: CallerPython | None = None
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
@@ -79,4 +82,13 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         """The context for other devices. Environment variables may hold passwords, so only same-owner devices get
         them."""
         kept = {name: text for name, text in self.environment.items() if same_person and not _OF_DEVICE.match(name)}
-        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={}, removed={}, authkey=b"")
+        return msgspec.structs.replace(
+            self,
+            folder="",
+            path=[],
+            environment=kept,
+            sources={},
+            removed={},
+            authkey=b"",
+            python=self.python if same_person else None,
+        )

@@ -174,10 +174,11 @@ class StepRefused(msgspec.Struct, frozen=True, array_like=True, tag=11):
 
 
 class SlotsGranted(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """The number of slots granted to the step, until further notice."""
+    """The number of slots granted to the step, until further notice. `note` is a line of progress for its caller."""
 
     step: int
     slots: int
+    note: str = ""
 
 
 class BatchesBegun(msgspec.Struct, frozen=True, array_like=True, tag=13):

@@ -84,6 +84,7 @@ class HostedStep:
         running: batches in the pool, by their number there.
         active_at: time of its last batch here.
         missing: blobs of its captured values are being fetched.
+        awaits_environment: it gets no slots until its Python environment is built.
         orphaned_at: time at which it lost its leader; None if it has one.
         opening: number of this opening of the step; it tells the numbered results of one leader from another's.
         scarce: the kinds of resources that it takes besides cores and memory.
@@ -97,6 +98,7 @@ class HostedStep:
     __slots__ = (
         "active_at",
         "allowed",
+        "awaits_environment",
         "before",
         "capacity",
         "exclusive",
@@ -127,7 +129,7 @@ class HostedStep:
         self.before: list[int] = []
         self.queue: deque[WaitingBatch] = deque()
         self.running: dict[int, RunningBatch] = {}
-        self.missing = False
+        self.missing = self.awaits_environment = False
         self.capacity = TASKS_UNLIMITED
         self.is_counted = self.is_privileged = self.runs_code = False
         self.led_by(leader, opened, number, now)

@@ -75,6 +75,9 @@ class SlotGrants:
         """True if a step gets nothing because the device rests and the step is another peer's."""
         return self.resting and step.leader != self._me
 
+    def _is_suspended(self, step: HostedStep) -> bool:
+        return step.awaits_environment or self.rests_for(step)
+
     @property
     def free(self) -> int:
         """Slots that nobody uses."""
@@ -115,7 +118,7 @@ class SlotGrants:
             step
             for step in steps
             if not step.missing
-            and not self.rests_for(step)
+            and not self._is_suspended(step)
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)
             and not (step.opened.one_at_a_time and step.running)
@@ -161,7 +164,7 @@ class SlotGrants:
         active = [
             each
             for each in steps
-            if (each.busy or each.granted <= 0 or not idle(each, now)) and not self.rests_for(each)
+            if (each.busy or each.granted <= 0 or not idle(each, now)) and not self._is_suspended(each)
         ]
         people = self._rank(active)
         claims = {step.number: self._claim(step, now) for step in active}
@@ -173,7 +176,7 @@ class SlotGrants:
         for step in steps:
             claim = claims.get(step.number)
             keeps_grant = claim is None or (step.is_satisfied and step.offered == claim.slots_max)
-            if step.offered != step.granted and (self.rests_for(step) or not keeps_grant):
+            if step.offered != step.granted and (self._is_suspended(step) or not keeps_grant):
                 if step.orphaned_at is None:
                     effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, step.offered)))
                 if step.granted <= 0 < step.offered:

@@ -7,6 +7,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, assert_never
 
 import msgspec
@@ -40,6 +41,7 @@ from meshwit.peer.protocol.tasks import (
     PrintedLines,
     ResultsDurable,
     ReturnItems,
+    SlotsGranted,
     TaskProgress,
     TaskResults,
     ToPeer,
@@ -50,6 +52,7 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.early_outputs import EarlyOutputs
 from meshwit.peer.worker.hosted_step import HostedStep
+from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
 from meshwit.peer.worker.usage_meter import UsageMeter
@@ -117,6 +120,7 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
+        self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._pool_options = pool_options or {}
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()
@@ -146,6 +150,7 @@ class WorkerService:
                 timer.cancel()
         for task in self._tasks:
             task.cancel()
+        self.environments.close()
 
     # --- leaders -----------------------------------------------------------------------------------------------
 
@@ -387,10 +392,10 @@ class WorkerService:
                 timeout_s, tenant = sandbox.limits.time_s, "sandbox"  # a tenant's idle process is killed, not asked
                 self._sandboxed.add(effect.number)
                 self._count_exactly(effect.number)
-            self.pools.prepare(
+            prepare = partial(
+                self.pools.prepare,
                 effect.number,
                 program.fields,
-                make_pool,
                 timeout_s=timeout_s,
                 memory_max_bytes=self._memory_max(effect.leader, opened),
                 once=opened.once,
@@ -398,8 +403,24 @@ class WorkerService:
                 tasks_max=program.tasks_max,
                 on_death=partial(self._process_died, effect.number),
             )
+            prepare(make_pool)
+
+            def move(venv: Path) -> None:
+                self._count_exactly(effect.number)
+                kept_for = None if opened.resources.gpu_count else (venv, tenant)
+                prepare(partial(WorkerPool, 1, venv=venv, **self._pool_options), kept_for=kept_for)
+
+            if step and (own or same_person) and opened.calling and opened.calling.python:
+                self.environments.open(step, opened.calling.python, move, is_local=own)
         except (StepRefusedError, CodecError, OSError) as reason:
             self._loop.call_soon(self._refuse, effect.number, str(reason))
+
+    def _announce(self, step: HostedStep, note: str) -> None:
+        if self.host.hosted(step.number) is step:
+            self._perform(self.host.slot_grants.share(self._loop.time()))
+            if note:
+                self._send(step.leader, SlotsGranted(step.opened.step, step.granted, note))
+            self.feed()
 
     def _sandbox_for(self, opened: OpenStep) -> Sandbox:
         """The sandbox with the limits for one task of a step. Raises StepRefusedError."""
@@ -424,6 +445,7 @@ class WorkerService:
     def _end_step(self, number: int, *, cancel: bool) -> None:
         self._activities.pop(number, None)
         self._sandboxed.discard(number)
+        self.environments.close(number)
         for batch in [batch for batch, step in self._step_of.items() if step == number]:
             self._forget(batch)  # the pool reports nothing more of it
         if self._unprepared.pop(number, None) is not None:
@@ -498,7 +520,7 @@ class WorkerService:
                 header,
                 array.array("f", results.seconds).tobytes(),
                 results.worker,
-                results.failures,
+                self.environments.screened(self._step_of.get(results.batch_id, 0), results.batch_id, results.failures),
                 outputs,
                 list(results.blobs),
                 told=told,

@@ -192,6 +192,11 @@ def own_modules() -> dict[str, Path]:
     return {name: Path(str(module.__file__)) for name, module in _own_loaded().items()}
 
 
+def own_module_names() -> list[str]:
+    """The keys of `own_modules`, without a scan of all modules."""
+    return list(_code.modules())
+
+
 def _own_loaded() -> dict[str, ModuleType]:
     # Other threads import. `list(items())` is not atomic: its tuples start the garbage collector, which lets them run.
     return {name: module for name, module in sys.modules.copy().items() if _is_own(name, module)}

@@ -21,12 +21,16 @@ def is_installed_module(module: object) -> bool:
 
 def loaded_packages() -> dict[str, str]:
     """Versions of the installed packages that this process has loaded, by the names that are imported."""
-    found = {}
-    for name, module in sys.modules.copy().items():
-        if "." not in name and is_installed_module(module):
-            version = vars(module).get("__version__")
-            found[name] = str(version) if isinstance(version, str) else _recorded(name)  # torch has a subclass
+    found = {name: version_of(name, module) for name, module in sys.modules.copy().items() if "." not in name}
     return {name: version for name, version in found.items() if version}
+
+
+def version_of(name: str, module: object) -> str:
+    """The version of a top-level module; empty if it is unknown, or the module is not installed."""
+    if not is_installed_module(module):
+        return ""
+    version = vars(module).get("__version__")
+    return str(version) if isinstance(version, str) else _recorded(name)  # torch has a subclass
 
 
 @lru_cache(4096)

@@ -118,6 +118,7 @@ class ForeignFiles:
         self._folder = _as_folder(folder)
         self._here = os.path.dirname(self._folder).removesuffix(f"{os.sep}{ABOVE}")
         packages = [sys.prefix, sys.base_prefix, sys.exec_prefix, *site.getsitepackages()]
+        packages += [each for each in sys.path if each.endswith("-packages")]  # the layers of a built environment
         self._installed = (*map(_as_folder, packages), *(os.path.join(each, "") for each in packages))
         others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))

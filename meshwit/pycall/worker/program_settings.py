@@ -14,6 +14,7 @@ from functools import cache, reduce
 from types import ModuleType
 from typing import Any, Final
 
+from meshwit.lazy import is_installed
 from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.worker.import_watch import ImportWatch
@@ -68,7 +69,9 @@ class ProgramSettings:
         former, self._resets = self._resets, pickle.loads(resets) if resets else {}
         undone = [call for setting, call in former.items() if setting not in self._resets]
         for module, setter, arguments, named in [*undone, *(pickle.loads(calls) if calls else ())]:
-            getattr(importlib.import_module(module), setter)(*arguments, **named)
+            package = module.partition(".")[0]
+            if package in sys.modules or is_installed(package):  # otherwise no call can use it here
+                getattr(importlib.import_module(module), setter)(*arguments, **named)
 
     def _restore_value(self, module: str, name: str) -> None:
         """Restore a name to the value in its file."""

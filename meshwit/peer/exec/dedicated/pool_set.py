@@ -3,6 +3,9 @@
 CUDA reads `CUDA_VISIBLE_DEVICES` once per process and keeps its memory until the process ends, and a sandbox must hold
 nothing of other steps. So such a step runs each batch in a **dedicated** pool of one process, which later batches with
 the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
+
+A step in a built environment has dedicated processes too. They stay for the next step of the same caller, as shared
+ones do, because imports are slow.
 """
 
 from __future__ import annotations
@@ -57,12 +60,14 @@ class _DedicatedStep:
     program: dict[str, Any]
     on_death: OnDeath
     options: dict[str, Any]
+    kept_for: object
 
 
 @dataclass(slots=True)
 class _Dedicated:
     pool: WorkerPool
     step_id: int
+    step: _DedicatedStep
     gpus: tuple[str, ...]
     batch_id: int = 0
 
@@ -78,6 +83,7 @@ class PoolSet:
         self.shared = shared
         self._steps: dict[int, _DedicatedStep] = {}
         self._dedicated: dict[int, _Dedicated] = {}
+        self._in_shared: set[int] = set()
         self._closing: set[asyncio.Task[None]] = set()
 
     def prepare(
@@ -86,19 +92,25 @@ class PoolSet:
         program: dict[str, Any],
         make_pool: Callable[[], WorkerPool] | None,
         on_death: OnDeath,
+        kept_for: object = None,
         **options: Any,
     ) -> None:
-        """As `WorkerPool.prepare`; with `make_pool` the step gets dedicated processes."""
+        """As `WorkerPool.prepare`; with `make_pool` the step gets dedicated processes, also if it was prepared before.
+
+        Steps with an equal `kept_for` take over each other's idle processes.
+        """
         if make_pool is None:
+            self._in_shared.add(step_id)
             self.shared.prepare(step_id, program, on_death=on_death, **options)
         else:
-            self._steps[step_id] = _DedicatedStep(make_pool, program, on_death, options)
+            self._steps[step_id] = _DedicatedStep(make_pool, program, on_death, options, kept_for)
 
     def release(self, step_id: int) -> None:
         """Forget a step, and cancel it if a batch is unfinished."""
         if step_id in self._steps:
             self.cancel(step_id)
             return
+        self._in_shared.discard(step_id)
         try:
             self.shared.release(step_id)
         except ValueError:
@@ -106,9 +118,12 @@ class PoolSet:
 
     def cancel(self, step_id: int) -> None:
         """As `WorkerPool.cancel`."""
-        if self._steps.pop(step_id, None) is None:
+        if self._steps.pop(step_id, None) is None or step_id in self._in_shared:
+            self._in_shared.discard(step_id)
             self.shared.cancel(step_id)
-        self.interrupt(step_id)
+        for slot, each in list(self._dedicated.items()):
+            if each.step_id == step_id and not (each.is_idle and each.step.kept_for):
+                self._close(slot)
 
     def interrupt(self, step_id: int) -> None:
         """End the dedicated processes of a step and drop their batches; later batches start new ones."""
@@ -138,6 +153,7 @@ class PoolSet:
         return self.shared.lanes(activity_of) + [
             msgspec.structs.replace(each.pool.lanes(activity_of)[0], worker=slot)
             for slot, each in self._dedicated.items()
+            if each.step_id in self._steps
         ]
 
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
@@ -156,22 +172,29 @@ class PoolSet:
         """End all dedicated processes."""
         for step_id in list(self._steps):
             self.cancel(step_id)
+        for slot in list(self._dedicated):
+            self._close(slot)
         await asyncio.gather(*self._closing)
 
     def _slot_for(self, batch: TaskBatch) -> int:
         idle = {slot: each for slot, each in self._dedicated.items() if each.is_idle}
-        own = [slot for slot, each in idle.items() if (each.step_id, each.gpus) == (batch.step_id, batch.gpus)]
+        step = self._steps[batch.step_id]
+        own = [slot for slot, each in idle.items() if each.step is step and each.gpus == batch.gpus]
+        own += [slot for slot, each in idle.items() if step.kept_for and each.step.kept_for == step.kept_for]
         for slot, each in idle.items():
             is_crowded = not own and len(self._dedicated) >= self.shared.size
             if slot not in own and (is_crowded or set(each.gpus) & set(batch.gpus)):  # it may hold GPU memory
                 self._close(slot)
-        if own:
+        if not own:
+            free = next(slot for slot in itertools.count(self.shared.size) if slot not in self._dedicated)
+            pool = step.make_pool()
+            pool.open()
+        elif idle[own[0]].step is step:
             return own[0]
-        step = self._steps[batch.step_id]
-        free = next(slot for slot in itertools.count(self.shared.size) if slot not in self._dedicated)
-        pool = step.make_pool()
-        pool.open()
-        self._dedicated[free] = _Dedicated(pool, batch.step_id, batch.gpus)
+        else:
+            free, pool = own[0], idle[own[0]].pool
+            pool.cancel(idle[free].step_id)
+        self._dedicated[free] = _Dedicated(pool, batch.step_id, step, batch.gpus)
         program = {**step.program, "gpus": list(batch.gpus)}
         pool.prepare(batch.step_id, program, on_death=lambda _, cause: step.on_death(free, cause), **step.options)
         return free

@@ -296,6 +296,8 @@ class Dispatcher:
             self._calls[worker.id] += 1
         step.workers[worker.id] = worker.slots
         step.away.discard(worker.id)
+        if worker.own or worker.home:
+            step.builders.add(worker.id)
         if worker.home and step.settings.runs_programs:
             step.judge = worker.id
         if isinstance(memory := (worker.capabilities or {}).get("memory"), int):

@@ -122,6 +122,8 @@ class StepRun:
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
         self.judge = PeerId("")
+        self.builders: set[PeerId] = set()
+        """Peers that may hand back a failed item while they build an environment for it."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
@@ -273,8 +275,11 @@ class StepRun:
         good = [(number, took) for number, took in zip(fresh, seconds, strict=True) if number not in faults]
         retried: list[int] = []
         final: list[int] = []
+        postponed: list[int] = []
         for number in fresh:
-            if number in faults:
+            if number in faults and faults[number].kind == "environment" and peer in self.builders:
+                postponed.append(number)
+            elif number in faults:
                 (retried if self._should_retry(number, peer, faults[number]) else final).append(number)
         barred = self._attribution.finished(peer, [number for number, _ in good], self.done_by)
         self._done_on(peer, len(good) + len(final))
@@ -283,6 +288,8 @@ class StepRun:
             self.done += len(good)
             self._measure(peer, [number for number, _ in good], [took for _, took in good])
             effects += self.scheduler.finished(peer, [number for number, _ in good], [took for _, took in good], now)
+        if postponed:
+            effects += self.scheduler.failed(peer, postponed, True, now)
         if retried:
             effects += self.scheduler.try_elsewhere(peer, retried, self._unfit, now)
             self._too_small.clear()

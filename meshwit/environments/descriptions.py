@@ -1,0 +1,108 @@
+"""What devices send each other about environments."""
+
+from __future__ import annotations
+
+import sys
+import sysconfig
+from typing import Annotated, Final
+
+import msgspec
+
+BUILDS_ENVIRONMENTS: Final = "python.environments"
+"""The capability of a peer that builds them."""
+DEFAULT_BYTES_MAX: Final = 20 * 10**9
+"""Room for two or three environments with a CUDA stack."""
+THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED")))
+_Word = Annotated[str, msgspec.Meta(pattern=r"\A\w[\w.+!-]*\Z")]
+"""Safe in file names and arguments."""
+
+
+class BuildError(Exception):
+    """An environment cannot be built. The message is one line."""
+
+
+class DeclaredNeeds(msgspec.Struct, frozen=True):
+    """What a script's source says that it needs.
+
+    Attributes:
+        requirements, requires_python: its PEP 723 metadata.
+        modules: its top-level imports.
+        is_subprocess: its imports cannot be observed, so devices check these needs before the first call.
+    """
+
+    requirements: tuple[str, ...] = ()
+    requires_python: str = ""
+    modules: tuple[str, ...] = ()
+    is_subprocess: bool = False
+
+
+class CallerPython(msgspec.Struct, frozen=True):
+    """A caller's interpreter and packages, as far as it knows them without reading their metadata.
+
+    Attributes:
+        version: as `THIS_PYTHON`.
+        folders: where its packages are installed; `stamp` changes with their content.
+        available: the top-level modules there.
+        imported: those that its own code refers to.
+        sends_bytecode: its calls load only in this version of Python.
+    """
+
+    version: _Word
+    executable: str
+    folders: tuple[str, ...]
+    stamp: tuple[int, ...]
+    available: tuple[str, ...] = ()
+    imported: tuple[str, ...] = ()
+    declared: DeclaredNeeds = DeclaredNeeds()
+    sends_bytecode: bool = False
+
+
+class PackagePin(msgspec.Struct, frozen=True):
+    """An installed distribution.
+
+    Attributes:
+        tags: of the wheel that can be made from its files; empty if none can.
+        digest: differs between builds of one version.
+        is_private: it came from a file or URL, so a package of this name in an index may be unrelated.
+    """
+
+    name: _Word
+    version: _Word
+    tags: tuple[_Word, ...] = ()
+    size: int = 0
+    digest: str = ""
+    is_private: bool = False
+
+    @property
+    def public_version(self) -> str:
+        """Without a local part such as `+cpu`, which describes one device."""
+        return self.version.partition("+")[0]
+
+
+class PinnedPackages(msgspec.Struct, frozen=True):
+    """Packages with their dependencies.
+
+    Attributes:
+        roots: the names of those that were asked for.
+        unpinned: requirements that the caller's packages do not meet.
+    """
+
+    pins: tuple[PackagePin, ...] = ()
+    roots: tuple[str, ...] = ()
+    unpinned: tuple[str, ...] = ()
+
+
+class PinQuery(msgspec.Struct, frozen=True, tag="pins"):
+    """Asks for the `PinnedPackages` of modules and requirements, for a device with these PEP 508 `markers`."""
+
+    folders: tuple[str, ...]
+    modules: tuple[str, ...]
+    requirements: tuple[str, ...]
+    markers: dict[str, str]
+
+
+class WheelQuery(msgspec.Struct, frozen=True, tag="wheel"):
+    """Asks for an installed package as a wheel."""
+
+    folders: tuple[str, ...]
+    pin: PackagePin

@@ -1,0 +1,128 @@
+"""Decides what an environment must contain on this device.
+
+With the peer's version of Python, it is a layer over the peer's packages, and holds only what differs. So packages
+that only this device has, and its own builds such as those for CUDA, stay in use.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterable
+from functools import cache
+from importlib import metadata
+
+import msgspec
+from packaging import tags
+from packaging.markers import default_environment
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+import meshwit
+from meshwit.environments.caller import package_folders
+from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, PackagePin, PinnedPackages, PinQuery
+from meshwit.environments.inventory import applicable, inventory_of
+
+
+class EnvironmentRecipe(msgspec.Struct, frozen=True):
+    """All that determines an environment.
+
+    Attributes:
+        python: an interpreter, a version or a range of versions.
+        version: its version as `THIS_PYTHON`; empty for a range.
+        layers: folders that are searched after its own packages; they provide the `inherited` ones.
+        runtime: the folder of the peer's meshwit, which its worker processes must run too.
+    """
+
+    python: str
+    version: str
+    layers: tuple[str, ...] = ()
+    pins: tuple[PackagePin, ...] = ()
+    unpinned: tuple[str, ...] = ()
+    inherited: tuple[PackagePin, ...] = ()
+    runtime: str = meshwit.__path__[0]
+
+    @property
+    def key(self) -> str:
+        """The name of its folder."""
+        content = msgspec.structs.replace(self, inherited=self.inherited if self.unpinned else ())
+        return hashlib.blake2b(msgspec.json.encode(content), digest_size=8).hexdigest()
+
+
+def pin_query(caller: CallerPython, modules: Iterable[str], *, with_runtime: bool = False) -> PinQuery:
+    """The query for these modules and the declared requirements; `with_runtime` adds what a worker process lacks."""
+    markers = {name: str(value) for name, value in default_environment().items()}
+    requirements = caller.declared.requirements
+    if caller.version != THIS_PYTHON:
+        number = caller.version.removesuffix("t")
+        markers |= {"python_version": number, "python_full_version": f"{number}.99"}
+        requirements += _runtime_requirements() if with_runtime else ()
+    return PinQuery(caller.folders, tuple(sorted(modules)), requirements, markers)
+
+
+def peer_suffices(caller: CallerPython, needed: PinnedPackages) -> bool:
+    """True if a script can run in the peer's environment. As for calls, patch versions may differ."""
+    own = inventory_of(package_folders())
+    roots = [(each, own.packages.get(each.name)) for each in needed.pins if each.name in needed.roots]
+    return (
+        _allows(caller, THIS_PYTHON)
+        and not own.pinned((), caller.declared.requirements, {}).unpinned
+        and all(
+            here and here.pin.public_version.split(".")[:2] == pin.public_version.split(".")[:2] for pin, here in roots
+        )
+    )
+
+
+def recipe_for(caller: CallerPython, needed: PinnedPackages, *, is_local: bool) -> EnvironmentRecipe | None:
+    """The recipe; None if it would equal the peer's environment. `is_local` if the caller is on this device."""
+    if not _allows(caller, caller.version):  # its versions may not exist for another Python
+        roots = [each.name for each in needed.pins if each.name in needed.roots and not each.is_private]
+        declared = [str(each) for each in applicable(caller.declared.requirements, {}) if each.name != "meshwit"]
+        unpinned = tuple(sorted({*roots, *declared, *_runtime_requirements()}))
+        return EnvironmentRecipe(f"{caller.declared.requires_python},>=3.11", "", unpinned=unpinned)
+    if is_local:
+        return EnvironmentRecipe(caller.executable, caller.version, caller.folders, (), needed.unpinned, needed.pins)
+    if caller.version != THIS_PYTHON:
+        return EnvironmentRecipe(caller.version, caller.version, (), needed.pins, needed.unpinned)
+    own = inventory_of(package_folders())
+    same = tuple(each for each in needed.pins if (here := own.packages.get(each.name)) and _is_same(here.pin, each))
+    pins = tuple(each for each in needed.pins if each not in same)
+    unpinned = own.pinned((), needed.unpinned, {}).unpinned
+    extra = map(os.path.abspath, filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)))
+    layers = (*extra, *package_folders())
+    return EnvironmentRecipe(sys.executable, THIS_PYTHON, layers, pins, unpinned, same) if pins or unpinned else None
+
+
+def wheel_name(pin: PackagePin, python: str) -> str:
+    """The file name for the caller's copy of a package; empty if that does not run here under this version."""
+    usable = sorted(str(tag) for each in pin.tags for tag in tags.parse_tag(each) & _supported_tags(python))
+    return f"{pin.name.replace('-', '_')}-{pin.version}-{usable[0]}.whl" if usable else ""
+
+
+def lacking_wheels(pins: Iterable[PackagePin]) -> dict[str, str]:
+    """The `wheel_name` of each usable package that this interpreter lacks, or has in an older version."""
+    own = inventory_of(package_folders())
+    lacking = (each for each in pins if not own.meets(Requirement(f"{each.name}>={each.public_version}")))
+    return {each.name: name for each in lacking if (name := wheel_name(each, THIS_PYTHON))}
+
+
+@cache
+def _supported_tags(python: str) -> frozenset[tags.Tag]:
+    version, abi = tuple(map(int, python.removesuffix("t").split("."))), f"cp{python.replace('.', '')}"
+    return frozenset((*tags.cpython_tags(version, [abi]), *tags.compatible_tags(version, abi.removesuffix("t"))))
+
+
+def _is_same(here: PackagePin, wanted: PackagePin) -> bool:
+    is_other_build = wanted.is_private and here.tags == wanted.tags and here.digest != wanted.digest
+    return here.public_version == wanted.public_version and not is_other_build
+
+
+def _allows(caller: CallerPython, python: str) -> bool:
+    allowed = SpecifierSet(caller.declared.requires_python)
+    return any(f"{python.removesuffix('t')}.{patch}" in allowed for patch in range(50))
+
+
+@cache
+def _runtime_requirements() -> tuple[str, ...]:
+    return tuple(str(each) for each in applicable(metadata.requires("meshwit") or (), {}) if each.name != "uv")

@@ -1,0 +1,157 @@
+"""Pinning, repacking, building and evicting, with the real uv and without peers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import socket
+import subprocess
+import sys
+
+import msgspec
+import pytest
+
+from meshwit.environments.builder import provide
+from meshwit.environments.caller import package_folders
+from meshwit.environments.descriptions import THIS_PYTHON, BuildError, CallerPython, DeclaredNeeds
+from meshwit.environments.inventory import Inventory
+from meshwit.environments.recipes import EnvironmentRecipe, recipe_for
+from meshwit.environments.repacking import write_wheel
+from meshwit.environments.script_metadata import read_metadata
+from meshwit.environments.store import EnvironmentStore
+from meshwit.system import SYSTEM
+from tests.environments.packages import FOREIGN, install, layered_python, publish, uv
+
+CALLER = CallerPython(THIS_PYTHON, sys.executable, (), ())
+
+
+class Lab:
+    def __init__(self, folder):
+        self.folder, self.packages, self.index = folder, folder / "site-packages", folder / "index"
+        self.store, self.copied = EnvironmentStore(folder / "the store", 10**9), []
+        self.index.mkdir()
+
+    async def fetch(self, pin):
+        self.copied.append(pin.name)
+        write_wheel(Inventory([self.packages]).packages[pin.name], file := self.folder / pin.name)
+        return file
+
+    def lease(self, *modules, requirements=(), recipe=None):
+        needed = Inventory([self.packages]).pinned(modules, requirements, {})
+        return asyncio.run(provide(self.store, recipe or recipe_for(CALLER, needed, is_local=False), self.fetch, print))
+
+    def build(self, *modules, **options):
+        with contextlib.closing(self.lease(*modules, **options)) as lease:
+            return lease.folder
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    monkeypatch.setenv("UV_DEFAULT_INDEX", (tmp_path / "index").as_uri())
+    monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
+    return Lab(tmp_path)
+
+
+def versions(folder, *modules):
+    code = f"print(*(__import__(each).__version__ for each in {modules}))"
+    return subprocess.check_output([folder / SYSTEM.venv_python, "-c", code], text=True).split()
+
+
+def test_dependencies_are_those_of_the_other_platform(lab):
+    install(lab.packages, "top", "1", "middle[fast]", "colours; os_name == 'other'", "removed", "meshwit", "? ?")
+    install(lab.packages, "middle", "2", "top", "fast; extra == 'fast'", "unused; extra == 'docs'")
+    for name in ("fast", "unused"):
+        install(lab.packages, name, "3")
+    found = Inventory([lab.packages]).pinned(["top"], [], {"os_name": "other"})
+    assert [each.name for each in found.pins] == ["fast", "middle", "top"]
+    assert (found.roots, found.unpinned) == (("top",), ("colours",))
+
+
+def test_what_the_peer_has_needs_no_environment(lab):
+    install(lab.packages, "msgspec", f"{msgspec.__version__}+cpu")
+    needed = Inventory([lab.packages, *package_folders()]).pinned(["msgspec", "pytest"], [], {})
+    assert len(needed.pins) > 2 and recipe_for(CALLER, needed, is_local=False) is None
+
+
+def test_sources_are_the_cache_then_the_caller_then_the_index(lab):
+    install(lab.packages, "pure", "1.0")
+    install(lab.packages, "native", "2.0+cpu", "pure", tag=FOREIGN)
+    for name, version in (("native", "2.0"), ("native", "2.1"), ("pure", "1.1"), ("declared", "3")):
+        publish(lab.index, name, version, "pure")
+    first, second = lab.build("pure"), lab.build("native", requirements=["declared"])
+    assert lab.build("pure") == first
+    shutil.rmtree(first)
+    assert versions(second, "pure", "native", "declared", "msgspec") == ["1.0", "2.0", "3", msgspec.__version__]
+    assert lab.copied == ["pure"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="the script has a shebang")
+def test_scripts_and_data_survive_repacking_and_linking(lab):
+    python, lab.packages = layered_python(lab.folder / "caller")
+    files = {
+        "tool-1.data/data/share/tool.txt": "data",
+        "tool-1.data/scripts/plain": "#!python\nimport tool; tool.main()",
+        "tool-1.dist-info/entry_points.txt": "[console_scripts]\ngenerated = tool:main",
+    }
+    wheel = publish(lab.index, "tool", "1", code="import sys\ndef main(): print(end=sys.prefix)", files=files)
+    uv("pip", "install", "--no-cache", "--python", python, wheel)
+    install(lab.packages, "other", "1")
+    for folder in (lab.build("tool"), lab.build("tool", "other")):
+        assert (folder / "share" / "tool.txt").read_text() == "data"
+        for script in ("plain", "generated"):
+            assert subprocess.check_output([folder / "bin" / script], text=True) == str(folder)
+
+
+def test_a_failure_has_a_short_reason_and_leaves_nothing(lab, monkeypatch):
+    def reason(*modules, **options):
+        with pytest.raises(BuildError) as error:
+            lab.build(*modules, **options)
+        assert [each.name for each in lab.store.folder.iterdir()] == ["lock"]
+        return str(error.value)
+
+    install(lab.packages, "native", "1.0", tag=FOREIGN)
+    assert reason("native") == "native is not in the package index"
+    publish(lab.index, "native", "1.0", tag=FOREIGN)
+    assert reason("native") == "native==1.0 has no wheel for this device"
+    install(lab.packages, "secret", "1", tag=FOREIGN, files={"secret-1.dist-info/direct_url.json": "{}"})
+    publish(lab.index, "secret", "1")
+    assert "is not from an index" in reason("secret")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setenv("UV_DEFAULT_INDEX", f"http://127.0.0.1:{closed.getsockname()[1]}/")
+        monkeypatch.setenv("UV_HTTP_RETRIES", "0")
+        assert reason("native") == "the package index cannot be reached"
+    assert reason(recipe=EnvironmentRecipe("3.99", "3.99")).startswith("Python 3.99 is not installed")
+
+
+def test_the_least_recently_used_environment_is_evicted_unless_it_is_in_use(lab):
+    lab.store.bytes_max = 5_900_000
+    for name in "abc":
+        install(lab.packages, name, "1", files={f"{name}/data": "x" * 2_000_000})
+    first, _ = lab.build("a"), lab.build("b")
+    lab.build("a")
+    with contextlib.closing(lab.lease("c")) as third:
+        assert set(lab.store.complete()) == {first, third.folder}
+        with contextlib.closing(lab.lease("a")), pytest.raises(BuildError, match="running jobs use"):
+            lab.build("b")
+        assert {lab.build("b"), third.folder} == set(lab.store.complete())
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"),
+    [
+        (
+            '# dependencies = [\n#\n#  "a >= 1"]\n# requires-python = ">=3.12"\n# ///',
+            DeclaredNeeds(("a>=1",), ">=3.12"),
+        ),
+        ('# dependencies = ["a"]\n\n# ///', DeclaredNeeds()),
+        ('# dependencies = ["--index-url=x"]\n# ///', None),
+        ('# dependencies = "a"\n# ///', None),
+        ("# dependencies = [\n# ///", None),
+    ],
+)
+def test_inline_metadata(tmp_path, lines, expected):
+    (script := tmp_path / "s.py").write_text(f"#!/bin/python\n# /// script\n{lines}\n", newline="\r\n")
+    with contextlib.nullcontext() if expected else pytest.raises(ValueError, match=r"s\.py is invalid"):
+        assert read_metadata(script) == expected
