@@ -43,7 +43,9 @@ def _top_level_names(folders: tuple[str, ...], _stamp: object) -> tuple[str, ...
     names: set[str] = set()
     for folder in folders:
         with contextlib.suppress(OSError):
-            names.update(each.partition(".")[0] for each in os.listdir(folder))
+            entries = os.listdir(folder)
+            if any(each.endswith("-info") for each in entries):  # without metadata, nothing can be installed elsewhere
+                names.update(each.partition(".")[0] for each in entries)
     return tuple(sorted(filter(str.isidentifier, names - {"meshwit", "__pycache__"})))
 
 

@@ -134,6 +134,26 @@ def test_packages_that_do_not_matter_start_no_build(lab, caller):
     assert caller.run('import units, window\nprint(on("d1", lambda: units.__version__))').stdout == "3.0\n"
 
 
+def test_initializers_and_optional_dependencies_follow(caller):
+    code = """
+from importlib.util import find_spec
+def read():
+    if not find_spec("engine"):
+        raise ImportError("Use pip to install 'engine'.")
+    return "read"
+"""
+    install(caller.packages, "reader", "1.0", code=code)
+    install(caller.packages, "engine", "1.0")
+    done = caller.run("import reader\npool = meshwit.Executor(initializer=reader.read)\nprint(on('d1', reader.read))")
+    assert done.stdout == "read\n"
+
+
+@pytest.mark.skipif(not OTHER_PYTHON, reason="needs a second Python")
+def test_a_caller_may_have_another_python_than_its_own_peer(caller):
+    caller.python = OTHER_PYTHON
+    assert caller.run("print(on('d0', lambda: sys.version) == sys.version)").stdout == "True\n"
+
+
 def test_two_jobs_use_conflicting_versions_at_once(lab):
     code = f"""
 import units

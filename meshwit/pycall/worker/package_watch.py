@@ -67,7 +67,8 @@ class PackageWatch:
         """The top-level modules with which an environment might prevent this error."""
         if self._python is None:
             return ()
-        found, available = set(self._different), set(() if self._is_local else self._python["available"])
+        available = set(() if self._is_local else self._python["available"])
+        found = self._different.keys() & available
         for _ in range(_CAUSES_MAX):
             if isinstance(error, ImportError) and error.name:
                 name = str(error.name).partition(".")[0].replace("-", "_")
