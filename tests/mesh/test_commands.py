@@ -46,6 +46,8 @@ def test_a_mistyped_code_costs_nothing_and_an_interrupt_says_goodbye(tmp_path):
         assert words in first.run("approve").stdout
 
         second.type(first.tell("invite"))
+        wait_for(lambda: "your name" in second.said(), "it asks for a name", second)
+        second.type("")
         wait_until_all_know([first, second])
         wait_for(lambda: "2 of 2 peers alive" in second.said(), "the table is there", second)
         before = len(second.said())

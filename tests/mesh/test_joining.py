@@ -27,6 +27,8 @@ def test_a_code_lets_a_device_in_and_it_comes_back_without_any_question(tmp_path
         second.type("12-wrong-words")
         wait_for(lambda: "wrong code" in second.said(), "it says so", second)
         second.type(code.upper().replace("-", " "))
+        wait_for(lambda: "your name" in second.said(), "it asks for a name", second)
+        second.type("")
         wait_until_all_know([first, second])
         second.stop()
         wait_for(lambda: first.peers()["d1"]["state"] == "left", "it said goodbye")
