@@ -90,7 +90,7 @@ FLOORS["meshwit.peer.sched"] = SHARED
 FLOORS["meshwit.peer.exec"] |= {"meshwit.pycall.pickling", "meshwit.pycall.worker"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
 FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench"}
-for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader"):
+for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader", "meshwit.peer.control"):
     FLOORS[name] = FLOORS[name] | {"meshwit.programs"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
 FLOORS["meshwit.environments"] = SHARED | {"meshwit.bench"}

@@ -10,6 +10,9 @@ from meshwit.lang.value_text import short_text
 
 TEXT_CHARS_MAX: Final = 2_000
 """Longer values are left out, as files without a known name are."""
+FRAME_LABELS: Final = "frameLabels"
+"""The parameter from which the dashboard names a render's items; see `blender.frame_lists`."""
+LABEL_CHARS_MAX: Final = 1_000_000
 
 
 def argument_texts(parameters: Sequence[JobParameter], arguments: Sequence[Any]) -> dict[str, str]:
@@ -17,6 +20,9 @@ def argument_texts(parameters: Sequence[JobParameter], arguments: Sequence[Any])
     found = {}
     for parameter, value in zip(parameters, arguments, strict=False):
         if value is None or _is_default(parameter, value):
+            continue
+        if parameter.name == FRAME_LABELS and isinstance(value, str):
+            found[parameter.name] = value if len(value) <= LABEL_CHARS_MAX else ""
             continue
         text = short_text(value, TEXT_CHARS_MAX)
         if "<blob " not in text and not (len(text) == TEXT_CHARS_MAX and text.endswith("…")):

@@ -5,6 +5,7 @@ They are summarized at the end, so users need not watch a job to know what its r
 
 from __future__ import annotations
 
+import re
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -142,9 +143,14 @@ class JobIncidents:
         """The other incidents as human-readable lines."""
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
-            yield f"retried after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
-            if items := [_named(each) for each in self.retried_items[peer][:SHOWN_MAX] if each.item is not None]:
-                yield f"  {', '.join(dict.fromkeys(items))}{', …' if count > SHOWN_MAX else ''}"
+            causes: dict[str, list[Failure]] = {}
+            for each in self.retried_items[peer]:
+                causes.setdefault(re.sub(r"\d+", "", each.message), []).append(each)
+            for some in list(causes.values())[:SHOWN_MAX]:
+                failures, text = (count, message) if len(causes) == 1 else (len(some), some[-1].message)
+                yield f"retried after {count_text(failures, 'failure')}{where}: {one_line(text, 200)}"
+                if items := [_named(each) for each in some[:SHOWN_MAX] if each.item is not None]:
+                    yield f"  {', '.join(dict.fromkeys(items))}{', …' if failures > SHOWN_MAX else ''}"
         yield from dict.fromkeys(
             f"line {each.line}: {one_line(each.message, 300)}: {one_line(each.help, 300)}".removesuffix(": ")
             for each in self.warnings.values()

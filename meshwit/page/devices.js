@@ -1,25 +1,28 @@
 // The Devices view: activity, load and pending join requests.
 
 import { h } from './elements.js';
-import { button, doing } from './parts.js';
+import { button, doing, jobAddress, titleOf } from './parts.js';
 import { ask, every, isOwners } from './peer.js';
 import { sharing } from './sharing.js';
-import { bytes, count, duration, number } from './texts.js';
+import { bytes, count, duration, now, number } from './texts.js';
 
 const HERE = ['alive', 'suspect'];
 
 export function devices(redraw, shared) {
   let known = null;
   let invitation = null;
+  let queue = { jobs: [], devices: [] };
   const links = sharing(redraw);
 
   const stop = every(2000, async () => {
     known = await ask('peers');
     redraw();
+    queue = await ask('queue');
+    redraw();
   });
 
   const invite = (mine) => async () => {
-    invitation = { ...(await ask('invite', { kind: 'code', mine })), mine };
+    invitation = { ...(await ask('invite', { kind: 'code', mine, role: mine ? null : 'member' })), mine };
   };
 
   function page() {
@@ -83,7 +86,10 @@ export function devices(redraw, shared) {
           kind: 'strong',
           owns: true,
         }),
-        button('Yes, it is someone else’s', () => ask('approve', { name: each.id }), { redraw, owns: true }),
+        button('Yes, it is someone else’s', () => ask('approve', { name: each.id, role: 'member' }), {
+          redraw,
+          owns: true,
+        }),
       ),
     );
 
@@ -118,6 +124,7 @@ export function devices(redraw, shared) {
             : 'Idle'
           : `${peer.state === 'left' ? 'Stopped' : 'Offline'}, last seen ${duration(peer.seen_s ?? 0)} ago`,
       ),
+      isHere ? work(peer) : null,
       isHere && peer.cores && peer.load_known
         ? [
             h('progress', { max: peer.cores, value: Math.min(peer.cores, peer.busy_cores), 'aria-label': 'load' }),
@@ -146,6 +153,21 @@ export function devices(redraw, shared) {
     );
   }
 
+  /** The jobs that a device runs tasks of. */
+  function work(peer) {
+    const tasks = queue.devices.find((each) => each.id === peer.id)?.tasks ?? {};
+    const line = (job) => [
+      h('a', { href: jobAddress(job) }, titleOf(job)),
+      ` for ${job.owner}: ${count(tasks[job.id], 'task')}`,
+    ];
+    return queue.jobs.filter((job) => tasks[job.id]).map((job) => h('p', { key: job.id }, line(job)));
+  }
+
+  const setLimits = (peer, limits) => ask('devices/set', { name: peer.id, limits });
+  const setSlots = (peer, slots) => (peer.me ? ask('limit', { slots }) : setLimits(peer, { cores: slots }));
+  const rest = (peer, seconds) =>
+    peer.me ? ask('rest', { seconds }) : setLimits(peer, { rests_until: seconds && now() + seconds });
+
   /** How many tasks this device runs at the same time. */
   const limit = (peer) =>
     h(
@@ -156,7 +178,7 @@ export function devices(redraw, shared) {
         'select',
         {
           key: `${peer.slots}`,
-          onchange: doing(({ target }) => ask('limit', { slots: Number(target.value) }), redraw),
+          onchange: doing(({ target }) => setSlots(peer, Number(target.value)), redraw),
         },
         Array.from({ length: Math.max(peer.slots, peer.cores) }, (_, at) =>
           h('option', { value: at + 1, selected: at + 1 === peer.slots }, at + 1),
@@ -165,16 +187,16 @@ export function devices(redraw, shared) {
     );
 
   function steering(peer, isHere) {
-    if (peer.me) {
-      return [
-        limit(peer),
-        isResting(peer)
-          ? button('Resume work', () => ask('rest', { seconds: 0 }), { redraw, owns: true })
-          : button('Pause for 1 hour', () => ask('rest', { seconds: 3600 }), { redraw, owns: true }),
-      ];
-    }
+    const limits = [
+      limit(peer),
+      isResting(peer)
+        ? button('Resume work', () => rest(peer, 0), { redraw, owns: true })
+        : button('Pause for 1 hour', () => rest(peer, 3600), { redraw, owns: true }),
+    ];
+    if (peer.me) return limits;
     const question = `Remove ${peer.name} from the mesh? It can only rejoin as a new device.`;
     return [
+      isHere && peer.own ? limits : null,
       isHere ? null : button('Forget', () => ask('forget', { name: peer.id }), { redraw, owns: true }),
       button('Remove', () => ask('expel', { name: peer.id }), { redraw, question, owns: true }),
     ];

@@ -1,6 +1,6 @@
 // Exports the job view as a single offline HTML file without scripts.
 
-const POLICY = "default-src 'none'; img-src data:; style-src 'unsafe-inline'";
+const POLICY = "default-src 'none'; img-src data:; style-src data:";
 
 const dataAddress = (blob) =>
   new Promise((resolve) => {
@@ -27,8 +27,9 @@ export async function save(name) {
     image.src = await dataAddress(await fetched(image.getAttribute('src')));
     image.removeAttribute('loading');
   }
-  for (const each of copy.querySelectorAll('video, input, .actions')) each.remove();
+  for (const each of copy.querySelectorAll('video, input, .actions, .steers')) each.remove();
   for (const button of copy.querySelectorAll('.sheet button')) button.disabled = true;
+  for (const link of copy.querySelectorAll('a[download]')) link.replaceWith(`${link.download} (not included)`);
   for (const link of copy.querySelectorAll('a')) link.removeAttribute('href');
   for (const details of copy.querySelectorAll('details')) details.open = true;
 
@@ -38,8 +39,10 @@ export async function save(name) {
   policy.content = POLICY;
   const charset = whole.createElement('meta');
   charset.setAttribute('charset', 'utf-8');
-  const style = whole.createElement('style');
-  style.textContent = await (await fetched('style.css')).text();
+  // A style element would violate this page's policy even in another document.
+  const style = whole.createElement('link');
+  style.rel = 'stylesheet';
+  style.href = await dataAddress(await fetched('style.css'));
   whole.head.prepend(charset, policy, style);
   whole.body.append(copy);
 

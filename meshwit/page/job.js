@@ -2,10 +2,11 @@
 
 import { h } from './elements.js';
 import { save } from './export.js';
+import { byFrame, frameLabels } from './frames.js';
 import { JobStory } from './job_story.js';
 import { output } from './output.js';
-import { button, doers, progress, seen, state, steer } from './parts.js';
-import { ask, every, follow } from './peer.js';
+import { button, doers, progress, seen, state, steer, tell, titleOf, waitingText } from './parts.js';
+import { ask, every, follow, may } from './peer.js';
 import { sheet, values } from './results.js';
 import { shares } from './shares.js';
 import { fill } from './start.js';
@@ -16,7 +17,10 @@ import { clock, count, day, duration, ending, now, number } from './texts.js';
 const LIVES = ['running', 'paused'];
 const ENDS = ['completed', 'failed', 'cancelled', 'held'];
 
-export function job(redraw, shared, id) {
+export function job(redraw, shared, id, place) {
+  const linked = { place: Number(place) };
+  const attempts = new Map();
+  let labels = null;
   let story = new JobStory();
   let view = null;
   let isMissing = false;
@@ -27,7 +31,7 @@ export function job(redraw, shared, id) {
   let isFollowed = false;
   const began = () => (LIVES.includes(view.state) ? now() - view.elapsed_s : view.started);
   const printed = output(redraw, id);
-  const lanes = timeline(redraw, id, began, () => view !== null && ENDS.includes(view.state));
+  const lanes = timeline(redraw, id, began, () => view !== null && ENDS.includes(view.state), attempts);
 
   const look = async () => {
     const found = await ask('find', { like: id });
@@ -37,13 +41,14 @@ export function job(redraw, shared, id) {
     isMissing = view === null;
     redraw();
     if (!view) return;
-    if (!isFollowed) listen();
-    if (view.state === 'failed') seen(id);
+    if (!isFollowed && view.state !== 'scheduled') listen();
+    if (view.state === 'failed' || (view.state === 'completed' && view.failed)) seen(id);
     if (LIVES.includes(view.state)) script ??= await ask(`jobs/${encodeURIComponent(id)}/script`);
     else if (results === null && ENDS.includes(view.state)) {
       results = await ask(`jobs/${encodeURIComponent(id)}/results`);
       script = results.script;
     }
+    labels ??= frameLabels(script);
     redraw();
   };
   const stopLooking = every(1500, look);
@@ -74,7 +79,33 @@ export function job(redraw, shared, id) {
   }
 
   const act = (title, deed, body, options = {}) =>
-    button(title, () => steer(id, deed, body).then(again), { redraw, ...options });
+    button(title, () => steer(id, deed, body).then(again), { redraw, refusal: refusal(), ...options });
+
+  const refusal = () => (view.may_steer ? null : `Only ${view.owner} or an admin can control this job.`);
+
+  function rename() {
+    const title = prompt('Title', titleOf(view));
+    return title === null ? null : steer(id, 'edit', { title }).then(look);
+  }
+
+  /** Adds the facts of each item to a grid, if it has the items of the job's only step. */
+  function described(grid) {
+    const [step] = story.steps.values();
+    const total = grid.title.endsWith('(unfinished)')
+      ? Math.max(grid.total, story.running?.total ?? view.total)
+      : grid.total;
+    if (story.steps.size > 1 || !(labels || step?.total === total)) return { ...grid, total, linked };
+    const logs = new Map();
+    for (const { item, text } of story.lines) logs.set(item, `${logs.get(item) ?? ''}${text}\n`);
+    const about = (item) => ({
+      ...attempts.get(`${step?.activity} ${item}`),
+      log: logs.get(item),
+      again: ENDS.includes(view.state)
+        ? act(labels ? 'Render again' : 'Compute again', 'resume', { items: [item] })
+        : null,
+    });
+    return { ...grid, total, linked, ...(labels ? byFrame(labels, grid.files, about) : { about }) };
+  }
 
   function repeat() {
     const beside = /^([\\/]|\w:)/.test(script.filename) ? script.filename.replace(/[\\/][^\\/]*$/, '') : '';
@@ -83,20 +114,30 @@ export function job(redraw, shared, id) {
   }
 
   function actions() {
-    const again = script?.text ? button('Run again', repeat) : null;
+    const again = labels
+      ? act('Render all again', 'resume', { items: labels.map((_, item) => item) })
+      : script?.text && !('frameLabels' in script.parameters)
+        ? button('Run again', repeat)
+        : null;
+    const title = button('Rename', rename, { redraw, refusal: refusal() });
     const cancel = act(
       'Cancel',
       'cancel',
       {},
-      { question: `Cancel ${view.name}? Running tasks stop immediately; finished results are kept.` },
+      {
+        question: `Cancel ${titleOf(view)}? Running tasks stop immediately; finished results are kept.`,
+        answers: ['Keep running', 'Cancel job'],
+      },
     );
     const keep = button('Export report', () => save(`${view.name} ${id}`), { steers: false });
-    const notify = button('Notify me', () =>
-      steer(id, 'on-end', { tell: 'notify' }).then(() => 'This device will show a notification when the job ends.'),
-    );
+    const notify = button('Notify me', () => notifyAtEnd(view), { steers: false });
     switch (view.state) {
       case 'running':
-        return [notify, act('Pause', 'pause'), cancel];
+        return [notify, title, act('Pause', 'pause'), cancel];
+      case 'scheduled':
+        return [title, act('Start now', 'resume'), cancel];
+      case 'cancelled':
+        return [view.program ? null : act('Continue', 'resume', {}, { kind: 'strong' }), again, keep];
       case 'paused':
         return [act('Resume', 'resume', {}, { kind: 'strong' }), cancel];
       case 'held':
@@ -108,7 +149,11 @@ export function job(redraw, shared, id) {
       case 'failed':
         return [act('Retry failed', 'resume', {}, { kind: 'strong' }), again, keep];
       default:
-        return [again, keep];
+        return [
+          view.failed && !view.program ? act('Retry failed', 'resume', {}, { kind: 'strong' }) : null,
+          again,
+          keep,
+        ];
     }
   }
 
@@ -116,8 +161,10 @@ export function job(redraw, shared, id) {
   const asOfNow = (step) => step && { ...step, passed: Math.max(0, view.elapsed_s - step.at) };
 
   function sentence() {
-    const by = doers(view.peers);
-    const took = `${duration(view.elapsed_s)}`;
+    if (waitingText(view)) return `${waitingText(view)}.`;
+    const earlier = view.done - Object.values(view.peers).reduce((sum, each) => sum + each, 0);
+    const by = doers(story.idle && earlier > 0 ? { ...view.peers, 'before resuming': earlier } : view.peers);
+    const took = duration(view.elapsed_s - story.idle);
     const end = view.started + view.elapsed_s;
     switch (view.state) {
       case 'running': {
@@ -161,13 +208,16 @@ export function job(redraw, shared, id) {
         h(
           'div',
           null,
-          h('h1', null, view.name, ' ', state(view.state)),
+          h('h1', null, titleOf(view), ' ', state(view.state)),
           h('p.lead', null, sentence()),
           h(
             'p.quiet',
             null,
             [
               view.file,
+              view.owner && `owner: ${view.owner}`,
+              view.priority && `priority ${view.priority}`,
+              isLive && refusal(),
               `started ${day(view.started).toLowerCase()} at ${clock(view.started)}`,
               view.submitter && `on ${view.submitter}`,
               isLive && `led by ${view.leader}`,
@@ -191,29 +241,35 @@ export function job(redraw, shared, id) {
               ),
             )
         : null,
-      failures(),
+      isResolved() ? null : failures(),
       leftOut(),
       results
-        ? values(results, redraw)
+        ? values(results, redraw, described)
         : [...story.steps.values()]
-            .filter((step) => step.files.size)
+            .filter((step) => step.files.size || labels)
             .map((step) =>
-              sheet({ key: `files${step.number}`, title: step.activity, total: step.total, files: step.files }, redraw),
+              sheet(
+                described({ key: `files${step.number}`, title: step.activity, total: step.total, files: step.files }),
+                redraw,
+              ),
             ),
       lanes.draw(),
       shares(story.planned, view.peers),
       story.lines.length ? printed.draw(story, view.started) : null,
-      reasons(),
+      isResolved() ? failures() : null,
+      may('steer') ? null : reasons(),
       scriptText(isLive),
     ];
   }
+
+  const isResolved = () => view.state === 'completed' && !view.failed;
 
   function failures() {
     if (!story.causes.size) return null;
     return h(
       'section',
       { key: 'failures' },
-      h('h2', null, 'Failures by cause'),
+      h('h2', null, isResolved() ? 'Resolved failures' : 'Failures by cause'),
       [...story.causes.values()].map((cause) =>
         h(
           'details.cause',
@@ -225,11 +281,11 @@ export function job(redraw, shared, id) {
             h(
               'span.quiet',
               null,
-              ` ${count(cause.count, 'item')}: ${shortList(cause.items)} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
+              ` ${count(cause.count, labels ? 'frame' : 'item')}: ${shortList([...cause.items].map((item) => labels?.[item]?.[0] ?? item))} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
             ),
           ),
           cause.text ? h('pre', null, cause.text) : null,
-          ['failed', 'completed'].includes(view.state) && cause.skipped.size
+          ['failed', 'completed'].includes(view.state) && cause.skipped.size && !isResolved()
             ? h('p.actions', null, act('Retry these items', 'resume', { items: [...cause.skipped] }))
             : null,
         ),
@@ -299,6 +355,20 @@ export function job(redraw, shared, id) {
       lanes.stop();
     },
   };
+}
+
+/** Watches a job for as long as this tab is open, also when it is hidden or shows another view. */
+async function notifyAtEnd(view) {
+  const isAllowed = (await window.Notification?.requestPermission()) === 'granted';
+  const stop = every(5000, async () => {
+    const found = (await ask('find', { like: view.id })).find((each) => each.id === view.id);
+    if (!ENDS.includes(found?.state)) return;
+    stop();
+    document.title = `${titleOf(view)}: ${found.state}`;
+    tell(document.title);
+    if (isAllowed) new Notification(document.title);
+  });
+  return `Keep this tab open. ${isAllowed ? 'The browser will notify you' : 'Its title will show'} when the job ends.`;
 }
 
 function shortList(items) {

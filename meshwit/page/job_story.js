@@ -16,6 +16,9 @@ export class JobStory {
   line = 0;
   /** What the script waits for, and until when. */
   wait = null;
+  /** Seconds between earlier ends of the job and its resumptions. */
+  idle = 0;
+  #lastAt = 0;
 
   /** The running step, or the last one. */
   get running() {
@@ -25,6 +28,8 @@ export class JobStory {
 
   /** Applies the next event. */
   tell(event) {
+    if (event.event === 'leader' && this.#lastAt) this.idle += Math.max(0, event.at - this.#lastAt);
+    this.#lastAt = Math.max(this.#lastAt, event.at);
     switch (event.event) {
       case 'statement':
         this.line = event.line;
@@ -80,7 +85,7 @@ export class JobStory {
         this.say(event, event.peer, `a worker process died: ${event.cause}`);
         break;
       case 'leader':
-        this.say(event, event.leader, 'now leads the job');
+        this.say(event, event.leader, 'continues the job');
         break;
       default:
     }
@@ -92,9 +97,9 @@ export class JobStory {
     return this.steps.get(step);
   }
 
-  say({ at }, source, text) {
+  say({ at, item }, source, text) {
     for (const line of text.replace(/\n$/, '').split('\n')) {
-      this.lines.push({ at, source, text: line, number: this.said });
+      this.lines.push({ at, item, source, text: line, number: this.said });
       this.said += 1;
     }
     if (this.lines.length > LINES_MAX) this.lines.splice(0, this.lines.length - LINES_MAX);
@@ -124,6 +129,10 @@ export class JobStory {
       .filter(Boolean)
       .join('\n\n');
     this.causes.set(key, cause);
-    this.say(event, failure.peer, `item ${failure.item} failed: ${failure.message}${retried ? '; retrying' : ''}`);
+    this.say(
+      { ...event, item: failure.item },
+      failure.peer,
+      `item ${failure.item} failed: ${failure.message}${retried ? '; retrying' : ''}`,
+    );
   }
 }

@@ -1,11 +1,11 @@
 // The Jobs view: jobs that need attention, running jobs, and a searchable history by day.
 
 import { h } from './elements.js';
-import { doers, progress, shape, state, wasSeen } from './parts.js';
+import { doers, jobAddress, progress, shape, state, titleOf, waitingText, wasSeen } from './parts.js';
 import { ask, every, fileAddress } from './peer.js';
 import { clock, count, day, duration, now, number } from './texts.js';
 
-const RUNS = ['running', 'paused'];
+const RUNS = ['running', 'paused', 'scheduled'];
 const FAILED_LATELY_S = 24 * 3600;
 const SHOWN = 200;
 /** The search query, kept when switching views. */
@@ -76,11 +76,12 @@ export function jobs(redraw, shared) {
           h('input', {
             type: 'search',
             value: words,
-            placeholder: 'Name, file, device or id',
+            placeholder: 'Title, person, file, device or id',
             'aria-label': 'Search ended jobs',
             oninput: find,
           }),
         ),
+        ended.length ? heads() : null,
         days(ended),
         more(ended, known),
       ),
@@ -95,8 +96,8 @@ const nothing = () =>
     'section.empty',
     null,
     h('h1', null, 'No job has run yet'),
-    h('p', null, 'Start one on any device of the mesh. It will appear here.'),
-    h('pre', null, 'meshwit examples film\nmeshwit run film.wit\nmeshwit render shot.blend'),
+    h('p', null, h('a.steers', { href: '#/start' }, 'Choose a scene or script')),
+    h('pre.owns', null, 'meshwit examples film\nmeshwit run film.wit\nmeshwit render shot.blend'),
   );
 
 /** True if a job awaits a decision, or failed recently and no later run has superseded it. */
@@ -105,25 +106,43 @@ function needsSomebody(job, all) {
   const isLate = now() - job.started - job.elapsed_s < FAILED_LATELY_S;
   const isRepaired = () =>
     all.some(
-      (each) =>
-        each.started > job.started && each.name === job.name && each.file === job.file && each.state !== 'failed',
+      (each) => each.started > job.started && each.name === job.name && each.file === job.file && !hasFailures(each),
     );
-  return job.state === 'failed' && isLate && !wasSeen(job.id) && !isRepaired();
+  return hasFailures(job) && isLate && !wasSeen(job.id) && !isRepaired();
 }
 
 const matches = (job, words) =>
   !words ||
-  [job.name, job.file, job.leader, job.id, job.state, ...Object.keys(job.peers)].some((text) =>
+  [job.name, job.title, job.owner, job.file, job.leader, job.id, job.state, ...Object.keys(job.peers)].some((text) =>
     text.toLowerCase().includes(words.toLowerCase()),
   );
 
-const address = (job) => `#/jobs/${encodeURIComponent(job.id)}`;
-
 /** The file name, with the full path as a tooltip. */
-const fileName = (job) => h('span.file', { title: job.file }, job.file.split(/[\\/]/).pop());
+const fileName = (job) =>
+  h('span.file', { title: job.file }, job.file === job.title ? '' : job.file.split(/[\\/]/).pop());
+
+const owner = (job) => h('span.quiet', null, job.owner ? ` ${job.owner}` : '');
+const succeeded = (job) => Math.max(0, job.done - job.failed);
+const hasFailures = (job) => job.state === 'failed' || (job.state === 'completed' && job.failed > 0);
+
+/** The errors of failed jobs, each fetched once. */
+const causes = new Map();
+
+function cause(job) {
+  const key = `${job.id} ${Math.round(job.elapsed_s)}`;
+  if (!causes.has(key)) {
+    causes.set(key, '');
+    ask(`jobs/${encodeURIComponent(job.id)}/results`).then(
+      ({ error }) => causes.set(key, error && `: ${error}`),
+      () => {},
+    );
+  }
+  return causes.get(key);
+}
 
 const WHY = {
-  failed: (job) => `failed at ${clock(job.started + job.elapsed_s)}`,
+  completed: (job) => `${number(succeeded(job))} of ${number(job.total)} done, ${number(job.failed)} failed`,
+  failed: (job) => `failed at ${clock(job.started + job.elapsed_s)}${cause(job)}`,
   held: (job) => job.held_question || 'waiting for a decision',
   interrupted: () => 'has no leader; can be resumed on this device',
 };
@@ -131,9 +150,9 @@ const WHY = {
 const wantingRow = (job) =>
   h(
     'a.row.want',
-    { key: job.id, href: address(job) },
-    shape(job.state),
-    h('span.name', null, job.name),
+    { key: job.id, href: jobAddress(job) },
+    shape(hasFailures(job) ? 'failed' : job.state),
+    h('span.name', null, titleOf(job)),
     h('span.what', null, WHY[job.state](job)),
     fileName(job),
   );
@@ -144,14 +163,22 @@ function runningRow(job, redraw) {
     : '';
   return h(
     job.picture ? 'a.running' : 'a.running.plain',
-    { key: `${job.id}${Boolean(job.picture)}`, href: address(job) },
+    { key: `${job.id}${Boolean(job.picture)}`, href: jobAddress(job) },
     job.picture
       ? h('span.picture', null, source ? h('img', { src: source, alt: 'the latest result' }) : shape(job.state))
       : null,
     h(
       'span.about',
       null,
-      h('span.title', null, h('b', null, job.name), fileName(job), job.state === 'paused' ? state('paused') : null),
+      h(
+        'span.title',
+        null,
+        h('b', null, titleOf(job)),
+        owner(job),
+        fileName(job),
+        job.state === 'running' ? null : state(job.state),
+      ),
+      waitingText(job) ? h('span', null, waitingText(job)) : null,
       progress(job, job.state === 'running'),
       h(
         'span.quiet',
@@ -163,6 +190,15 @@ function runningRow(job, redraw) {
     ),
   );
 }
+
+const heads = () =>
+  h(
+    'div.row.heads',
+    { key: 'heads', 'aria-hidden': 'true' },
+    ['Started', 'State', 'Job and owner', 'File'].map((each) => h('span', null, each)),
+    h('span.count', null, 'Items'),
+    h('span.took', null, 'Time'),
+  );
 
 function days(ended) {
   const sorted = ended.sort((a, b) => b.started - a.started).slice(0, SHOWN);
@@ -176,15 +212,21 @@ function days(ended) {
       some.map((job) =>
         h(
           'a.row',
-          { key: job.id, href: address(job) },
+          { key: job.id, href: jobAddress(job) },
           h('time', null, clock(job.started)),
           state(job.state),
-          h('span.name', null, job.name, job.failed ? h('span.note', null, ` ${number(job.failed)} skipped`) : null),
+          h(
+            'span.name',
+            null,
+            titleOf(job),
+            owner(job),
+            job.failed ? h('span.note', null, ` ${number(job.failed)} failed`) : null,
+          ),
           fileName(job),
           h(
             'span.count',
             null,
-            job.total ? (job.done < job.total ? `${number(job.done)}/` : '') + number(job.total) : '',
+            job.total ? (succeeded(job) < job.total ? `${number(succeeded(job))} of ` : '') + number(job.total) : '',
           ),
           h('span.took', null, duration(job.elapsed_s)),
         ),

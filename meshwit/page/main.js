@@ -4,12 +4,14 @@ import { devices } from './devices.js';
 import { draw, h } from './elements.js';
 import { job } from './job.js';
 import { jobs } from './jobs.js';
-import { ask, enter, every, follow, lostSince, may } from './peer.js';
+import { ask, enter, every, follow, lostSince, may, noteAnswer } from './peer.js';
+import { people } from './people.js';
+import { queue } from './queue.js';
 import { start } from './start.js';
 import { clockWithSeconds, now } from './texts.js';
 
-const PLACES = { jobs, devices, start };
-const NAMES = { jobs: 'Jobs', devices: 'Devices', start: 'Start' };
+const PLACES = { jobs, queue, devices, people, start };
+const NAMES = { jobs: 'Jobs', queue: 'Queue', devices: 'Devices', people: 'People', start: 'Start' };
 const REDRAW_MS = 120;
 
 /** State shared by all views: the mesh, and the reason for a disconnect. */
@@ -66,7 +68,7 @@ function show() {
 function connection() {
   if (shared.isClosed) return null;
   if (!lostSince()) return h('p.connection', null, h('span.dot'), 'live');
-  const hint = now() - lostSince() > 10 ? ' If the peer was restarted, open the page again: meshwit dashboard' : '';
+  const hint = now() - lostSince() > 10 ? ' Is the peer running?' : '';
   return h(
     'p.connection.broken',
     { role: 'alert' },
@@ -99,7 +101,7 @@ function go() {
   redraw();
 }
 
-/** Opens a link in a new tab. Only tabs opened by a script inherit the token. */
+/** Opens a link in a new tab. Behind a proxy, only tabs opened by a script inherit the token. */
 function openTab(event) {
   const link = event.target.closest?.('a[href^="#/"]');
   if (!link || !(event.button === 1 || event.ctrlKey || event.metaKey || event.shiftKey)) return;
@@ -116,15 +118,20 @@ function begin() {
     shared.mesh = await ask('mesh');
     redraw();
   };
-  stops = [
-    every(5000, fetchMesh),
-    follow('events', {
-      onEvent: () => fetchMesh().catch(() => {}),
-      onConnection: redraw,
-      onEnd: (reason) =>
-        reason?.status === 401 ? close('The peer has restarted since this page was opened.') : 'again',
-    }),
-  ];
+  const onEnd = (reason) => (reason?.status === 401 ? close('This browser’s access has ended.') : 'again');
+  const onRefusal = (reason) => onEnd(reason) && noteAnswer(false);
+  stops = may('steer')
+    ? [
+        every(2000, () =>
+          fetchMesh()
+            .then(() => noteAnswer(true), onRefusal)
+            .then(redraw),
+        ),
+      ]
+    : [
+        every(5000, fetchMesh),
+        follow('events', { onEvent: () => fetchMesh().catch(() => {}), onConnection: redraw, onEnd }),
+      ];
   go();
 }
 

@@ -3,7 +3,7 @@
 import { h } from './elements.js';
 import { JobStory } from './job_story.js';
 import { follow } from './peer.js';
-import { clock, count } from './texts.js';
+import { clockWithSeconds, count } from './texts.js';
 
 const SHOWN_CHARS = 65536;
 const BLOCK_LINES = 50;
@@ -66,7 +66,7 @@ export function output(redraw, job) {
           const key = Math.floor(block[0].number / BLOCK_LINES);
           return h('span', { key, keep: `${searches} ${block[0].number} ${block.at(-1).number}` }, () =>
             block.map((each) => [
-              h('span.source', null, `${clock(started + each.at)} ${each.source}`),
+              h('span.source', null, `${clockWithSeconds(started + each.at)} ${each.source}`),
               ` ${each.text}\n`,
             ]),
           );

@@ -2,7 +2,7 @@
 
 import { draw, h } from './elements.js';
 import { ask, Refused } from './peer.js';
-import { count, ending, number } from './texts.js';
+import { clock, count, ending, now, number } from './texts.js';
 
 const SHAPES = {
   running: 'M5 3.5v9l7-4.5z',
@@ -11,6 +11,7 @@ const SHAPES = {
   failed: 'M4.4 3L8 6.6 11.6 3 13 4.4 9.4 8 13 11.6 11.6 13 8 9.4 4.4 13 3 11.6 6.6 8 3 4.4z',
   cancelled: 'M3 7h10v2H3z',
   interrupted: 'M9 2L4 9h3l-1 5 6-7H8.5z',
+  scheduled: 'M7 3h2v4.5h3.5v2H7z',
   held: 'M7 3h2v6.5H7zM7 11h2v2H7z',
 };
 
@@ -41,7 +42,8 @@ export function progress({ done, total, failed = 0, ...expected }, isRunning = t
 export function doing(deed, redraw) {
   return async (event) => {
     const pressed = event.currentTarget;
-    pressed.disabled = true;
+    if (pressed.isBusy) return; // a redraw enables it again
+    pressed.disabled = pressed.isBusy = true;
     try {
       const said = await deed(event);
       if (typeof said === 'string' && said) tell(said);
@@ -50,7 +52,7 @@ export function doing(deed, redraw) {
       else if (reason instanceof TypeError) tell('The peer is not responding.');
       else throw reason;
     } finally {
-      pressed.disabled = false;
+      pressed.disabled = pressed.isBusy = false;
       redraw();
     }
   };
@@ -58,15 +60,18 @@ export function doing(deed, redraw) {
 
 /**
  * An action button. With a `question`, it asks for confirmation first. `steers` hides it from view-only links, and
- * `owns` also from links that can only submit jobs.
+ * `owns` also from links that can only submit jobs. A `refusal` disables it, and says why.
  */
-export function button(title, deed, { question = '', redraw = () => {}, kind = '', steers = true, owns = false } = {}) {
+export function button(title, deed, options = {}) {
+  const { question = '', answers = ['Back', title], refusal = null } = options;
+  const { redraw = () => {}, kind = '', steers = true, owns = false } = options;
   const run = doing(deed, redraw);
   const name = ['button', steers && 'steers', owns && 'owns', kind].filter(Boolean).join('.');
-  return h(name, { type: 'button', key: title, onclick: question ? () => confirm(question, title, run) : run }, title);
+  const onclick = question ? () => confirm(question, answers, run) : run;
+  return h(name, { type: 'button', key: title, disabled: Boolean(refusal), title: refusal, onclick }, title);
 }
 
-function confirm(question, title, run) {
+function confirm(question, [back, title], run) {
   const dialog = h(
     'dialog.question',
     { onclose: () => dialog.remove() },
@@ -74,7 +79,7 @@ function confirm(question, title, run) {
     h(
       'p.actions',
       null,
-      h('button', { type: 'button', onclick: () => dialog.close(), autofocus: true }, 'Back'),
+      h('button', { type: 'button', onclick: () => dialog.close(), autofocus: true }, back),
       h(
         'button.danger',
         {
@@ -110,6 +115,18 @@ export function doers(peers) {
     .slice(0, 4)
     .map(([name, done], index) => `${name}: ${index ? number(done) : count(done, 'item')}`);
   return [...shown, ...(ordered.length > 4 ? [count(ordered.length - 4, 'more device')] : [])].join(', ');
+}
+
+export const titleOf = (job) => job.title || job.name;
+
+export const jobAddress = (job) => `#/jobs/${encodeURIComponent(job.id)}`;
+
+/** What a job waits for and when it should start; '' if it does not wait. */
+export function waitingText({ waiting, starts_at: at, state: name }) {
+  const date = at - now() > 12 * 3600 ? ` on ${new Date(at * 1000).toLocaleDateString()}` : '';
+  return waiting || name === 'scheduled'
+    ? `Waiting ${waiting}${at ? `; should start at ${clock(at)}${date}` : ''}`
+    : '';
 }
 
 const SEEN = 'seen';

@@ -28,7 +28,11 @@ export async function enter() {
   if (code) {
     history.replaceState(null, '', '#/jobs');
     sessionStorage.removeItem(TOKEN);
-    sessionStorage.setItem(TOKEN, await request('token', { code }));
+    const token = await request('token', { code });
+    sessionStorage.setItem(TOKEN, token);
+    if (location.pathname === '/page/') localStorage.setItem(TOKEN, token); // a proxy's origin has other pages too
+  } else if (localStorage.getItem(TOKEN) && (isOwners() || !sessionStorage.getItem(TOKEN))) {
+    sessionStorage.setItem(TOKEN, localStorage.getItem(TOKEN));
   }
   return sessionStorage.getItem(TOKEN) !== null;
 }
@@ -58,11 +62,31 @@ async function request(address, body) {
   return answer;
 }
 
+/** Sends a file. Throws as `ask`. Unlike `fetch`, XMLHttpRequest reports the progress of an upload. */
+export const put = (name, file, onProgress) =>
+  new Promise((resolve, reject) => {
+    const sending = new XMLHttpRequest();
+    sending.open('PUT', API + name);
+    sending.responseType = 'json';
+    sending.setRequestHeader('authorization', `Bearer ${sessionStorage.getItem(TOKEN)}`);
+    sending.upload.onprogress = (event) => onProgress(event.loaded);
+    sending.onerror = () => reject(new TypeError('the upload was interrupted'));
+    sending.onload = () =>
+      sending.status === 200
+        ? resolve()
+        : reject(new Refused(sending.status, sending.response?.error ?? { message: sending.statusText }));
+    sending.send(file);
+  });
+
 /** For each followed stream that is broken, the time at which it broke. */
 const broken = new Map();
 
 /** The time since which a followed stream is broken; 0 if all are live. */
 export const lostSince = () => (broken.size ? Math.min(...broken.values()) : 0);
+
+/** Records whether a polled request was answered, for links that may not follow the events of the mesh. */
+export const noteAnswer = (isAnswered) =>
+  isAnswered ? broken.delete(ask) && ticketed.clear() : broken.set(ask, broken.get(ask) ?? now());
 
 /**
  * Follows an event stream until it ends or is stopped. A lost or silent connection is reopened and resumes after the
@@ -89,7 +113,10 @@ export function follow(name, { onEvent, onEnd = () => {}, onConnection, search =
         const { done, value } = await reader.read();
         if (done) return;
         clearTimeout(silence);
-        if (broken.delete(stream)) onConnection();
+        if (broken.delete(stream)) {
+          ticketed.clear(); // a restarted peer has another key for tickets
+          onConnection();
+        }
         text += value;
         let first = 0;
         let began = performance.now();

@@ -1,11 +1,13 @@
 // Results: image grids, videos, values and downloads.
 
 import { draw, h } from './elements.js';
+import { frameTable } from './frames.js';
 import { note, oddity } from './oddities.js';
 import { fileAddress } from './peer.js';
-import { bytes, count, number } from './texts.js';
+import { bytes, count, duration, number } from './texts.js';
 
 const CELLS_MAX = 240;
+const ROOMY_CELLS_MAX = 48;
 const SHOWN = /^image\/(png|jpeg|gif|webp|avif|bmp)$/;
 const PLAYED = /^video\/(mp4|webm)$/;
 
@@ -14,11 +16,11 @@ const unreadable = new Set();
 /** The current page of each grid, by key. */
 const pages = new Map();
 
-/** All results of a job that has ended. */
-export function values({ results, trace }, redraw) {
+/** All results of a job that has ended. `described` adds what the job knows to the arguments of each `sheet`. */
+export function values({ results, trace }, redraw, described) {
   const texts = results.filter((each) => each.text);
   return [
-    results.filter((each) => each.files.length).map((each) => filesOf(each, redraw)),
+    results.filter((each) => each.files.length).map((each) => filesOf(each, redraw, described)),
     texts.length
       ? h(
           'section',
@@ -44,14 +46,14 @@ export function values({ results, trace }, redraw) {
   ];
 }
 
-function filesOf(result, redraw) {
+function filesOf(result, redraw, described) {
   const [first] = result.files;
   const key = `result ${result.name}`;
   if (result.files.length === 1 && first.place === null) {
     return h('section', { key }, h('h2', null, result.name), single(first, redraw));
   }
   const files = new Map(result.files.map((file, place) => [file.place ?? place, file]));
-  return sheet({ key, title: result.name, total: Math.max(result.count, files.size), files }, redraw);
+  return sheet(described({ key, title: result.name, total: Math.max(result.count, files.size), files }), redraw);
 }
 
 function single(file, redraw) {
@@ -72,16 +74,22 @@ const saving = (file, name, redraw) =>
     h('span.quiet', null, ` ${bytes(file.size)}`),
   );
 
-/** A grid of the results of a step or collection, with empty cells for pending ones. */
-export function sheet({ key, title, total, files }, redraw) {
+/** A grid of the results of a step or collection, with empty cells for pending ones. `places` are frames. */
+export function sheet({ key, title, total, files, places = null, about = null, linked = null }, redraw) {
+  const open = (place) => look(place, files, title, about);
+  if (files.has(linked?.place)) {
+    setTimeout(open, 0, linked.place);
+    linked.place = null;
+  }
   const first = Math.min(pages.get(key) ?? 0, Math.floor((total - 1) / CELLS_MAX)) * CELLS_MAX;
   const last = Math.min(total, first + CELLS_MAX);
   const turn = (by) => () => {
     pages.set(key, first / CELLS_MAX + by);
     redraw();
   };
-  const cells = [];
-  for (let place = first; place < last; place += 1) cells.push(cell(place, files.get(place), files, title, redraw));
+  const shown = places?.slice(first, last) ?? Array.from({ length: last - first }, (_, at) => first + at);
+  const cells = shown.map((place) => cell(place, files, title, open, redraw));
+  const download = (place) => (files.has(place) ? saving(files.get(place), files.get(place).name, redraw) : null);
   return h(
     'section',
     { key },
@@ -91,20 +99,22 @@ export function sheet({ key, title, total, files }, redraw) {
       h('h2', null, title),
       h('p.quiet', null, `${number(files.size)} of ${count(total, 'result')}`),
     ),
-    h('ol.sheet', null, cells),
+    h(total > ROOMY_CELLS_MAX ? 'ol.sheet.compact' : 'ol.sheet', null, cells),
+    places ? frameTable(shown, download, about) : null,
     total > CELLS_MAX
       ? h(
           'p.actions',
           null,
           h('button', { type: 'button', disabled: !first, onclick: turn(-1) }, 'Earlier'),
-          h('span', null, `${number(first)} to ${number(last - 1)}`),
+          h('span', null, `${number(shown[0])} to ${number(shown.at(-1))}`),
           h('button', { type: 'button', disabled: last >= total, onclick: turn(1) }, 'Later'),
         )
       : null,
   );
 }
 
-function cell(place, file, files, title, redraw) {
+function cell(place, files, title, open, redraw) {
+  const file = files.get(place);
   if (!file) return h('li.missing', { key: place }, h('span', null, place));
   const name = file.name ?? `${place}`;
   const isShown = file.media_type.startsWith('image/') && !unreadable.has(file.hash);
@@ -126,7 +136,7 @@ function cell(place, file, files, title, redraw) {
       {
         type: 'button',
         'aria-label': `${title} ${place}${odd ? `, ${odd}` : ''}`,
-        onclick: () => look(place, files, title),
+        onclick: () => open(place),
       },
       isShown
         ? h('img', {
@@ -144,11 +154,15 @@ function cell(place, file, files, title, redraw) {
 }
 
 /** Opens one result in the viewer; the arrow keys move between results. */
-function look(place, files, title) {
+function look(place, files, title, about) {
+  const address = location.hash.split('/').slice(0, 3).join('/');
   const places = [...files.keys()].sort((a, b) => a - b);
   let at = places.indexOf(place);
   const dialog = h('dialog.viewer', {
-    onclose: () => dialog.remove(),
+    onclose: () => {
+      if (location.hash.startsWith(address)) history.replaceState(null, '', address);
+      dialog.remove();
+    },
     onkeydown: ({ key, target }) => (target.type === 'range' ? null : step({ ArrowLeft: -1, ArrowRight: 1 }[key] ?? 0)),
     onclick: (event) => (event.target === dialog ? dialog.close() : null),
   });
@@ -183,10 +197,14 @@ function look(place, files, title) {
     const file = files.get(places[at]);
     const name = file.name ?? `${title}-${places[at]}.${file.media_type.split('/').pop()}`;
     const other = files.get(places[at + 1]);
+    const { device, seconds, log, again } = about?.(places[at]) ?? {};
+    if (dialog.isConnected) history.replaceState(null, '', `${address}/${places[at]}`);
     const isPair = isCompared && other;
     draw(
       dialog,
       isPair ? pair(file, other) : single({ ...file, name }, show),
+      h('p.quiet', null, device ? `${duration(seconds)} on ${device}` : ''),
+      log ? h('details', { key: 'log' }, h('summary', null, 'Log'), h('pre', null, log)) : null,
       h(
         'p.actions',
         null,
@@ -200,6 +218,7 @@ function look(place, files, title) {
               'Compare with the next',
             )
           : null,
+        again,
         h('button', { type: 'button', onclick: () => dialog.close() }, 'Close'),
       ),
     );

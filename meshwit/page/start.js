@@ -1,14 +1,17 @@
-// The Start view: a script editor with live diagnostics, a parameter form and a plan preview.
+// The Start view: a form for an uploaded scene, or a script editor with live diagnostics, a parameter form and a plan preview.
 
 import { h } from './elements.js';
-import { button } from './parts.js';
-import { ask } from './peer.js';
+import { button, tell } from './parts.js';
+import { ask, may } from './peer.js';
+import { Upload } from './upload.js';
 
 const EXAMPLE = `Job:Main(Int:n = 100)
 {
     IntCollection:squares = Grid.ForEach(x in Int.Range(0, n)) => x * x;
 }
 `;
+
+const SCRIPT_BYTES_MAX = 60000;
 
 const TYPE_LABELS = new Map([
   ['Blob', 'file'],
@@ -45,27 +48,61 @@ export function start(redraw) {
   }
   check(0);
 
-  async function open(event) {
-    const [file] = event.target.files;
-    if (!file) return;
-    fill({ text: await file.text(), filename: file.name });
+  /** Takes a scene, a script, or files for the script that is open. */
+  async function open({ target }) {
+    const upload = new Upload(target.files);
+    target.value = '';
+    const [[script], [scene]] = [upload.paths('.wit'), upload.paths('.blend')];
+    const file = upload.files.get(script);
+    if (file?.size > SCRIPT_BYTES_MAX) tell(`${script} is too long for the browser.`, 'Use meshwit run.');
+    else if (file)
+      fill({ text: await file.text(), filename: file.name, upload: upload.files.size > 1 ? upload : null });
+    else if (upload.files.size) change({ upload, scene });
     check(0);
     redraw();
   }
 
-  const asked = () => {
+  function useExample() {
+    fill({ text: EXAMPLE, filename: 'squares.wit' });
+    check(0);
+  }
+
+  function queue() {
+    const at = draft.at ? `${draft.at} ${Intl.DateTimeFormat().resolvedOptions().timeZone}` : '';
+    return { title: draft.title ?? '', priority: Number(draft.priority ?? 0), at };
+  }
+
+  async function render() {
+    const upload = await draft.upload.send(redraw);
+    tell('Reading the scene…');
+    const { scene: path, frames = '', percent } = draft;
+    const id = await ask('render', { upload, path, frames, percent: Number(percent || 100), queue: queue() });
+    change({ upload: null, scene: null });
+    location.hash = `#/jobs/${encodeURIComponent(id)}`;
+    return 'The scene is submitted.';
+  }
+
+  const asked = async () => {
     const { text, filename, folder } = draft;
     const job = chosen()?.name ?? '';
     const names = new Set(chosen()?.parameters.map((each) => each.name));
     const parameters = Object.fromEntries(
       Object.entries(draft.parameters).filter(([name, value]) => names.has(name) && value !== ''),
     );
-    return { text, filename, job, parameters, folder };
+    return {
+      text,
+      filename,
+      job,
+      parameters,
+      folder,
+      queue: queue(),
+      upload: (await draft.upload?.send(redraw)) ?? '',
+    };
   };
   const chosen = () => checked?.jobs.find((each) => each.name === draft.job) ?? checked?.jobs[0];
 
   async function begin() {
-    const id = await ask('start', asked());
+    const id = await ask('start', await asked());
     location.hash = `#/jobs/${encodeURIComponent(id)}`;
   }
 
@@ -121,6 +158,42 @@ export function start(redraw) {
   const field = (title, value, hint, oninput, key) =>
     h('label', { key }, h('span', null, title), h('input', { type: 'text', value, placeholder: hint, oninput }));
 
+  const option = (title, name, hint) =>
+    field(title, draft[name] ?? '', hint, (event) => change({ [name]: event.target.value }), `${draft.number} ${name}`);
+
+  const queueFields = () => [
+    option('Title', 'title', ''),
+    option('Priority', 'priority', '0'),
+    option('Not before', 'at', '22:00'),
+  ];
+
+  const sceneForm = () =>
+    h(
+      'form',
+      { key: 'scene', onsubmit: (event) => event.preventDefault() },
+      h(
+        'label',
+        null,
+        h('span', null, 'Scene'),
+        h(
+          'select',
+          { key: draft.upload.id, onchange: (event) => change({ scene: event.target.value }) },
+          draft.upload
+            .paths('.blend')
+            .map((path) => h('option', { value: path, selected: path === draft.scene }, path)),
+        ),
+      ),
+      option('Frames', 'frames', 'those of the scene, or 10-50,80'),
+      option('Size in percent', 'percent', '100'),
+      queueFields(),
+      h(
+        'p.actions',
+        null,
+        button('Render', render, { redraw, kind: 'strong' }),
+        button('Back', () => change({ upload: null, scene: null }), { redraw }),
+      ),
+    );
+
   function form(job) {
     return h(
       'form',
@@ -149,13 +222,8 @@ export function start(redraw) {
           `${draft.number} ${job.name} ${each.name}`,
         ),
       ),
-      field(
-        'Working folder',
-        draft.folder,
-        'none',
-        (event) => change({ folder: event.target.value }),
-        `${draft.number} folder`,
-      ),
+      may('steer') ? null : option('Working folder', 'folder', 'none'),
+      queueFields(),
       h(
         'p.actions',
         null,
@@ -163,7 +231,7 @@ export function start(redraw) {
         button(
           'Plan',
           async () => {
-            plan = await ask('plan', asked());
+            plan = await ask('plan', await asked());
           },
           { redraw },
         ),
@@ -179,11 +247,26 @@ export function start(redraw) {
         'div.heading',
         { key: 'heading' },
         h('h1', null, 'Start a job'),
-        h('label.file-choice', null, 'Open a script', h('input', { type: 'file', accept: '.wit', onchange: open })),
+        h(
+          'p.actions',
+          null,
+          draft.text || draft.scene ? null : button('Use the example', useExample, { redraw }),
+          h(
+            'label.file-choice',
+            { key: 'files' },
+            'Open a script or scene',
+            h('input', { type: 'file', multiple: true, onchange: open }),
+          ),
+          h(
+            'label.file-choice',
+            { key: 'folder' },
+            'Open a folder',
+            h('input', { type: 'file', webkitdirectory: true, onchange: open }),
+          ),
+        ),
       ),
-      editor(),
-      diagnostics(),
-      job ? form(job) : null,
+      draft.upload?.draw(),
+      draft.scene ? sceneForm() : [editor(), diagnostics(), job ? form(job) : null],
     ];
   }
 

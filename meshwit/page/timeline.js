@@ -8,14 +8,15 @@ import { clock, clockWithSeconds, count, duration, number } from './texts.js';
 const LABELS = 120;
 const AXIS = 22;
 const HEIGHT_MAX = 1200;
+const ATTEMPTS_MAX = 10000;
 const SLOW_S = 0.5;
 const SLOW_SHOWN = 8;
 const STEPS_S = [0.1, 0.5, 1, 5, 10, 30, 60, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600, 86400, 7 * 86400];
 const DARK = matchMedia('(prefers-color-scheme: dark)');
 const KINDS = ['done', 'failed', 'another attempt was quicker'];
 
-/** `began` returns the job's start time, in seconds since 1970. */
-export function timeline(redraw, id, began, isOver) {
+/** `began` returns the job's start time, in seconds since 1970. `attempts` is filled by activity and item. */
+export function timeline(redraw, id, began, isOver, attempts) {
   let view = null;
   let part = null;
   let asked = 0;
@@ -41,6 +42,12 @@ export function timeline(redraw, id, began, isOver) {
       cells: found.cells.length ? order.map((lane) => found.cells[lane]) : [],
       bars: found.bars.map(([lane, ...rest]) => [rows.get(lane), ...rest]),
     };
+    for (const [lane, , length, activity, first, items] of found.bars.filter((bar) => !bar[6]))
+      for (let item = first; item < Math.min(first + items, ATTEMPTS_MAX); item += 1)
+        attempts.set(`${found.activities[activity]} ${item}`, {
+          device: found.lanes[lane].peer,
+          seconds: length / items,
+        });
     redraw();
   }
   DARK.onchange = redraw;

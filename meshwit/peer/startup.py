@@ -35,6 +35,7 @@ from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
+from meshwit.peer.jobs.uploaded_scenes import upload_routes
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.lan.interfaces import local_networks
@@ -191,7 +192,7 @@ async def running_parts(
             profile.folder,
             jobs=jobs,
             for_command=options.for_command,
-            routes=people_routes(parts.people, jobs, parts.limits),
+            routes=[*people_routes(parts.people, jobs, parts.limits), *upload_routes(jobs, engine.blobs)],
             usage=monitor.usage,
         )
         await control.start()

@@ -28,6 +28,8 @@ LOGGED_BYTES: Final = 2000
 """The end of each output stream that goes into the job's log."""
 FULL_BYTES: Final = 64 * 1024
 """With less free space after a run, its files may be cut short."""
+SHUTDOWN_S: Final = 3.0
+"""Delay after SIGTERM. If the whole device is stopping, the run then counts as lost instead of failed."""
 PROBE_VALID_S: Final = 30
 _ASSIGNED: Final = re.compile(r"CUDA_VISIBLE_DEVICES|CUDA_DEVICE_ORDER")
 _THREAD_LIMIT: Final = re.compile(r"\w+_(NUM|MAX|MAXIMUM)_THREADS")
@@ -118,6 +120,8 @@ def _run(request: RunRequest, workspace: Workspace, environment: dict[str, str],
         stack.callback(os.umask, os.umask(request.umask & 0o077))
         started, began = time.time(), time.monotonic()
         ended = run_process(arguments, folder, environment, streams, request.timeout_s)
+    if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
+        time.sleep(SHUTDOWN_S)
     reply = RunReply(
         max(0, ended.code), max(0, -ended.code), started, time.monotonic() - began, host.name,
         left_processes=ended.left_processes,

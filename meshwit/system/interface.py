@@ -279,6 +279,10 @@ class OperatingSystem(ABC):
     def prepare_listener(self, sock: socket.socket) -> None:
         """Let a restart bind the TCP port at once, without sharing it with other programs. Raises OSError."""
 
+    def is_own_connection(self, client_port: int, port: int) -> bool:
+        """False if a TCP connection over IPv4 loopback is not this user's; True if the system cannot show that."""
+        return True
+
     def prepare_datagrams(self, sock: socket.socket) -> None:
         """Keep a UDP socket readable after it has sent to a closed port."""
 

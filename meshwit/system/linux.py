@@ -133,6 +133,14 @@ class Linux(posix.Posix):
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
 
+    def is_own_connection(self, client_port: int, port: int) -> bool:
+        try:
+            rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
+        except OSError:
+            return True
+        ends = f":{client_port:04X}", f":{port:04X}", "01"  # the state of an open connection
+        return {row[7] for row in rows if (row[1][-5:], row[2][-5:], row[3]) == ends} == {str(os.geteuid())}
+
     def bridge_ports(self, interface: str) -> list[str] | None:
         try:
             return os.listdir(self.interfaces_folder / interface / "brif")

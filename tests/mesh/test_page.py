@@ -91,7 +91,7 @@ def test_a_job_is_steered(sites, browser, tmp_path):
     expect(page.locator("h1 .state")).to_have_text("running", timeout=PATIENCE_MS)
 
     page.get_by_role("button", name="Cancel").click()
-    page.get_by_role("dialog").get_by_role("button", name="Back").click()
+    page.get_by_role("dialog").get_by_role("button", name="Keep running").click()
     expect(page.locator("h1 .state")).to_have_text("running")
     page.get_by_role("button", name="Cancel").click()
     page.evaluate("location.hash = '#/devices'")

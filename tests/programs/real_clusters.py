@@ -79,8 +79,9 @@ def ray(device):
     options = (
         "--head --block --num-cpus 2 --include-dashboard false --disable-usage-stats --object-store-memory 80000000"
     )
+    os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=os.urandom(32).hex())  # also for its clients
     device.variables["RAY_TMPDIR"] = "/tmp"  # its sockets need short paths
     command = Path(sys.executable).with_name("ray"), "start", "--node-ip-address", device.host.address
     _start(device, *command, *options.split())
-    wait_for(lambda: "runtime started" in device.said(), "Ray is up", device, patience_s=180)
+    wait_for(lambda: "runtime started" in device.said(), "Ray is up", device, patience_s=120)
     return ["ray", f"{device.host.address}:6379"]

@@ -35,7 +35,7 @@ _ACCESS_LEVELS: Final[dict[str, May]] = {
     "look": "look",
     "steer": "steer",
 }
-_MAY: Final = {"look": "can view", "steer": "can view, and submit and manage their own jobs", "all": "has full access"}
+_MAY: Final = {"look": "can view", "steer": "can submit, view and manage their own jobs", "all": "has full access"}
 _WARNING: Final = """\
 Whoever has this link can use it, in the networks that this device is in, until you revoke it.
 The browser warns once that it does not know this device: choose "advanced", then "continue". The certificate that it

@@ -157,8 +157,7 @@ class SlurmLauncher:
             *settings.sbatch, f"--job-name={job}", "--nodes=1", "--ntasks=1", f"--cpus-per-task={settings.slots}",
             f"--time={math.ceil(settings.wall_s / 60)}", "--no-requeue",
         ]  # fmt: skip
-        waiting = script.replace("\n", "\ntrap : TERM\n", 1)  # Slurm kills the peer if the script ends first
-        self._shell(f'sbatch {shlex.join(options)} --output="$HOME"/.{job}.log', waiting)
+        self._shell(f'sbatch {shlex.join(options)} --output="$HOME"/.{job}.log', script)
         self._names.add(name)
 
     def poll(self) -> dict[str, LaunchState]:
@@ -177,7 +176,10 @@ class SlurmLauncher:
         return states
 
     def cancel(self, name: str) -> None:
-        self._shell(f'scancel --user="$(id -un)" --name={self._job(name)} && rm -f ~/.{self._job(name)}.log')
+        # A plain `scancel` would also signal the peer's programs, which would then count as failed.
+        scancel = f'scancel --user="$(id -un)" --name={self._job(name)}'
+        both = f"{scancel} --state=PENDING && {scancel} --state=RUNNING --batch --signal=TERM"
+        self._shell(f"{both} && rm -f ~/.{self._job(name)}.log")
         self._names.discard(name)
 
     def _job(self, name: str) -> str:

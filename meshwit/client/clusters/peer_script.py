@@ -35,7 +35,7 @@ def peer_script(settings: ClusterSettings, order: PeerOrder) -> str:
     )
     return (
         f"#!/bin/bash\nbegan=$(date +%s)\n{{\n{settings.setup or ':'}\n}} </dev/null || exit\n"
-        f"{'~/' * settings.python.startswith('~/')}{python}"
+        f"{'exec ' * (settings.kind == 'slurm')}{'~/' * settings.python.startswith('~/')}{python}"
         " -m meshwit.client.clusters.temporary_peer \"$began\" <<'END.'\n"
         f"{base64.b64encode(msgspec.msgpack.encode(order)).decode()}\nEND.\nexit\n"
     )

@@ -238,8 +238,9 @@ class ControlClient:
 
     def dashboard_url(self, behind: str = "") -> str:
         """The dashboard URL for a local browser, or `behind` a proxy; works once, within a minute."""
-        path = self._post("page", {"behind": behind} if behind else {}, dict[str, Any])["path"]
-        return f"{behind.rstrip('/') or f'http://127.0.0.1:{self.runtime.port}'}{path}"
+        page = self._post("page", {"behind": behind} if behind else {}, dict[str, Any])
+        port = page.get("port") or self.runtime.port
+        return f"{behind.rstrip('/') or f'http://127.0.0.1:{port}'}{page['path']}"
 
     def share_page(self, name: str, may: May) -> SharedLink:
         """Create a dashboard link for someone on another device."""

@@ -31,18 +31,25 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.runtime_file import home_folder, write_private
 from meshwit.peer.trust.file_lock import FileLock
+from meshwit.plugins.blender.frame_lists import frame_labels
 from meshwit.plugins.blender.stored_scenes import StoredScene
 from meshwit.system.shared_files import remove_file
 
 SCRIPT: Final = """
-Job:Render(Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed)
+Job:Render(
+    Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed,
+    String:frameLabels
+)
 {
     BlobCollection:shots = Grid.ForEach(frame in frames, ProcessingOptions(Requires: needed, OnError: "Skip"))
         => Render.SceneShot(scene, frame, settings, files);
 }
 """
 SCRIPT_WITH_CACHES: Final = """
-Job:Render(Blob:scene, BlobCollection:files, MapCollection:frames, SceneSettings:settings, String:needed)
+Job:Render(
+    Blob:scene, BlobCollection:files, MapCollection:frames, SceneSettings:settings, String:needed,
+    String:frameLabels
+)
 {
     BlobCollection:shots = Grid.ForEach(each in frames, ProcessingOptions(Requires: needed, OnError: "Skip"))
         => Render.SceneShot(scene, each.Frame, settings, files + each.Caches);
@@ -52,7 +59,7 @@ Job:Render(Blob:scene, BlobCollection:files, MapCollection:frames, SceneSettings
 SCRIPT_OF_PARTS: Final = """
 Job:Render(
     Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed,
-    Int:count, Bool:samples
+    String:frameLabels, Int:count, Bool:samples
 )
 {
     BlobCollection:shots = [];
@@ -101,7 +108,15 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int], queue
         frames = [{"Frame": number, "Caches": each} for number, each in zip(numbers, caches, strict=True)]
     program = session.compile(script, Path(work.blend).name)
     checked = named_job(program, None)
-    given = [stored.scene, files, frames, work.settings, work.requires, *more]
+    given = [
+        stored.scene,
+        files,
+        frames,
+        work.settings,
+        work.requires,
+        "" if work.cut else frame_labels(work.plan, numbers),
+        *more,
+    ]
     queue = msgspec.structs.replace(queue, title=queue.title or one_line(Path(work.blend).name, TITLE_CHARS_MAX))
     job = submit_request(JobRequest(program, checked, given, options={"keep_s": KEEP_S, "queue": queue}))
     refs = [(each.hash, each.size, each.media_type) for each in (stored.scene, *stored.files)]

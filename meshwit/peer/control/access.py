@@ -2,7 +2,7 @@
 
 `meshwit dashboard` opens the dashboard with a code, which it exchanges for its own token. The token is kept out of
 cookies, which any local program can read. Images and downloads cannot send a token, so each carries a ticket for its
-URL. All credentials expire when the peer stops.
+URL. Only dashboard tokens are `remembered` when the peer stops.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from meshwit.peer.control.browser.remembered import RememberedBrowsers
 from meshwit.peer.control.guard import Scope
 
 PAGE: Final = "/page/"
@@ -45,6 +46,7 @@ class Access:
         self._now = now
         self._codes: dict[str, float] = {}
         self._pages: list[bytes] = []
+        self.remembered: RememberedBrowsers | None = None
         self._key = os.urandom(32)
         self.fronts: list[bytes] = []
 
@@ -55,7 +57,8 @@ class Access:
         given = [value for name, value in scope["headers"] if name == b"authorization"]
         if given:
             known = [hmac.compare_digest(given[0], each) for each in (self._owner, *self._pages)]
-            return len(given) == 1 and any(known)
+            earlier = self.remembered if not any(known) else None
+            return len(given) == 1 and (earlier.admits(given[0], scope["client"][1]) if earlier else any(known))
         return self.has_ticket(scope)
 
     def has_ticket(self, scope: Scope) -> bool:
@@ -85,6 +88,8 @@ class Access:
             return ""
         token = os.urandom(32).hex()
         self._pages = [*self._pages[1 - PAGES_MAX :], _bearer(token)]
+        if self.remembered:
+            self.remembered.add(_bearer(token))
         return token
 
     def add_ticket(self, address: str) -> str:

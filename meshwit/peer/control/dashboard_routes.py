@@ -61,6 +61,8 @@ class PageCode(msgspec.Struct, frozen=True):
 
     path: str
     expires_in_s: float
+    port: int = 0
+    """Stays the same after a restart."""
 
 
 class _Code(msgspec.Struct):
@@ -95,7 +97,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
                 access.allow_proxy(behind)
             except ValueError as reason:
                 raise PeerError(str(reason)) from None
-        return PageCode(f"{PAGE}#code={access.new_code()}", CODE_S)
+        return PageCode(f"{PAGE}#code={access.new_code()}", CODE_S, access.remembered.port if access.remembered else 0)
 
     def exchange(code: str) -> str:
         """Exchange a one-time code for a dashboard token."""
@@ -107,7 +109,9 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
 
     def tickets(addresses: list[str]) -> list[str]:
         """Add tickets to file URLs, so a browser can show or save them without a token."""
-        return [access.add_ticket(each) for each in addresses[:TICKETS_MAX] if "?" in each]
+        return [
+            access.add_ticket(each) for each in addresses[:TICKETS_MAX] if "?" in each and each.startswith("/v1/files/")
+        ]
 
     return [
         Route(PAGE, _page_file, methods=["GET"]),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from itertools import islice
 from typing import Any, Final
 
@@ -20,6 +21,8 @@ from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 FILES_MAX: Final = 10_000
 """Files of one result that are listed."""
 _SEARCHED_ITEMS_MAX: Final = 2_500
+TAKEOVER_TRIES: Final = 10
+"""A running job has no timeline while its leader changes."""
 TEXT_CHARS_MAX: Final = 20_000
 
 
@@ -76,6 +79,13 @@ def _begins_with_files(value: object) -> bool:
 
 async def job_timeline(jobs: JobsApi, job: str, window: TimelineWindow) -> TimelineView:
     """A part of the timeline of a job: attempts at its items, in one lane for each slot."""
+    for _ in range(TAKEOVER_TRIES):
+        try:
+            return await jobs.timeline(job, window)
+        except PeerError:
+            if not any(each.id == job and each.state in ("running", "paused") for each in await jobs.jobs(job)):
+                raise
+        await asyncio.sleep(0.5)
     return await jobs.timeline(job, window)
 
 

@@ -26,6 +26,7 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
         parameters: by name; the others keep their defaults.
         folder: an absolute path; activities may read and write there. Empty for none.
         files: parameters may name files of this device.
+        upload: if given, file parameters name its files instead, by paths or patterns.
         queue, guest: see `Submission`.
     """
 
@@ -35,6 +36,7 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
     parameters: dict[str, str] = {}
     folder: str = ""
     files: bool = True
+    upload: str = ""
     queue: JobOptions = NO_OPTIONS
     guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
 

@@ -5,6 +5,7 @@ Starlette does the routing, `http_server` the HTTP. `guard` decides which reques
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import socket
@@ -22,6 +23,7 @@ from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.access import Access
 from meshwit.peer.control.api import InviteKind, JobsApi, PeerApi
+from meshwit.peer.control.browser.remembered import RememberedBrowsers
 from meshwit.peer.control.dashboard_routes import file_route, page_routes
 from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.guard import Guard, Scope
@@ -39,6 +41,7 @@ from meshwit.peer.control.openapi import DescribedRoute, description_route
 from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.views import RoleName
 from meshwit.peer.protocol.timeline import TimelineWindow
+from meshwit.system import SYSTEM
 
 _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)
@@ -141,6 +144,7 @@ class ControlServer:
         self.limits = limits or ControlLimits()
         self.port = 0
         self._server: HttpServer | None = None
+        self._bookmarked: HttpServer | None = None
         self._shared: SharedPage | None = None
         self._content: runtime_file.RuntimeFile | None = None
         self._streams: list[EventStream] = []
@@ -151,6 +155,7 @@ class ControlServer:
         # asyncio turns off Nagle's algorithm only for sockets that name their protocol.
         listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         try:
+            SYSTEM.prepare_listener(listener)
             listener.bind(("127.0.0.1", 0))
             port: int = listener.getsockname()[1]
             self.port = port
@@ -158,16 +163,11 @@ class ControlServer:
             access = Access(content.token)
             self._shared = SharedPage(self.folder, access, self.limits)
             application = self._application(access, self._shared)
-            guard = Guard(
-                application,
-                port,
-                access.admits,
-                self.limits.body_bytes_max,
-                self.limits.body_timeout_s,
-                lambda: access.fronts,
-            )
-            self._server = HttpServer(HttpSettings(guard, self.limits))
-            await self._server.open(listener)
+            self._server = await self._serve(listener, application, access)
+            access.remembered = RememberedBrowsers(self.folder)
+            if access.remembered.port not in (0, port):
+                await self._serve_bookmarks(application, access, access.remembered)
+            access.remembered.port = access.remembered.port or port
             await self._shared.start(application)
         except BaseException:
             listener.close()
@@ -177,6 +177,25 @@ class ControlServer:
         if self.ends is not None:
             self.ends.start()
         return port
+
+    async def _serve(self, listener: socket.socket, application: Starlette, access: Access) -> HttpServer:
+        limits, port = self.limits, listener.getsockname()[1]
+        guard = Guard(
+            application, port, access.admits, limits.body_bytes_max, limits.body_timeout_s, lambda: access.fronts
+        )
+        server = HttpServer(HttpSettings(guard, limits))
+        await server.open(listener)
+        return server
+
+    async def _serve_bookmarks(self, application: Starlette, access: Access, remembered: RememberedBrowsers) -> None:
+        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        try:
+            SYSTEM.prepare_listener(listener)
+            listener.bind(("127.0.0.1", remembered.port))
+            self._bookmarked = await self._serve(listener, application, access)
+        except (OSError, OverflowError):
+            listener.close()
+            remembered.forget()  # the program on that port may have received the tokens
 
     async def close(self) -> None:
         """Remove `control.json`, let running requests end, then close all connections."""
@@ -191,13 +210,12 @@ class ControlServer:
                 stream.end_all()
             if self._shared is not None:
                 await self._shared.close()
-            await server.close()
+            await asyncio.gather(*(each.close() for each in (server, self._bookmarked) if each))
 
     def _cut_connection(self, scope: Scope) -> None:
-        if self._server is not None:
-            self._server.cut(scope["client"])
-        if self._shared is not None:
-            self._shared.cut(scope["client"])
+        for server in (self._server, self._bookmarked, self._shared):
+            if server is not None:
+                server.cut(scope["client"])
 
     def _events(
         self,

@@ -20,6 +20,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.access import PAGE, Access
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.browser.guest_view import for_guest, guest_may
+from meshwit.peer.control.browser.uploads import GUEST_KEY
 from meshwit.peer.control.guard import AsgiApp, Message, OpenGuard, Receive, RequestRefused, Scope, Send, send_error
 from meshwit.peer.control.http_server import ControlLimits, HttpServer, HttpSettings
 from meshwit.peer.control.runtime_file import write_private
@@ -37,8 +39,7 @@ _OWNERS: Final = re.compile(
     r"/v1/(?:page|share|shares|unshare|down|leave|mine|jobs/run|jobs/[^/]+/(?:on-end|surroundings))"
 )
 _READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/timeline)")
-_STARTING: Final = re.compile(r"/v1/(?:plan|start)")
-_CONTROL_ACTIONS: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel|edit)")
+_STARTING: Final = re.compile(r"/v1/(?:plan|start|render)")
 _REFUSALS: Final = {
     "look": "this link is view-only",
     "steer": "this link controls only the jobs that were started with it",
@@ -231,16 +232,13 @@ class SharedAccess:
 def _allows(share: PageShare, reads: bool, path: str) -> bool:
     if _OWNERS.fullmatch(path):
         return False
-    if reads or share.may == "all" or _READING.fullmatch(path):
-        return True
-    steered = _CONTROL_ACTIONS.fullmatch(path)
-    return share.may == "steer" and (
-        _STARTING.fullmatch(path) is not None or (steered is not None and steered[1] in share.jobs)
-    )
+    if share.may == "steer":
+        return guest_may(path, share.jobs)
+    return reads or share.may == "all" or _READING.fullmatch(path) is not None
 
 
 class SharedJobs:
-    """Records jobs started through shares, and denies them this device's files."""
+    """Records jobs started through shares, and denies guests this device's files and other jobs."""
 
     def __init__(self, app: AsgiApp, access: SharedAccess, shares: Shares) -> None:
         self._app = app
@@ -250,6 +248,8 @@ class SharedJobs:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one request."""
         share = self._access.share_of(scope)
+        if share is not None and share.may == "steer":
+            scope, send = {**scope, GUEST_KEY: share.name}, for_guest(send, scope["path"], share.jobs)
         if share is None or share.may == "all" or not _STARTING.fullmatch(scope["path"]):
             await self._app(scope, receive, send)
             return
@@ -260,7 +260,7 @@ class SharedJobs:
             await send_error(send, RequestRefused(400, "the body is not valid JSON"))
             return
         body = msgspec.json.encode(asked | {"folder": "", "files": False, "guest": share.name})
-        starts = scope["path"].endswith("start")
+        starts = not scope["path"].endswith("plan")
         await self._app(scope, _with_body(body), self._noting(share, send) if starts else send)
 
     def _noting(self, share: PageShare, send: Send) -> Send:

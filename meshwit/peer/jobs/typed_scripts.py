@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 from pathlib import Path
 
 from meshwit.lang.check.checker import compile_script
@@ -10,10 +11,12 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import Program
+from meshwit.lang.types import ScriptType
 from meshwit.model.parameter_parsing import read_texts, usage_text
 from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.control.api import PeerError, Submission
+from meshwit.peer.control.browser.uploads import upload_folder, uploaded_files
 from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
 
 
@@ -53,20 +56,32 @@ def submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
         job = named_job(program, asked.job or None)
         types = {each.name: offer.types[each.type] for each in job.parameters}
         named = next((name for name in asked.parameters if name in types and types[name].media), None)
-        if named is not None and not asked.files:
+        if named is not None and not (asked.files or asked.upload):
             raise PeerError(f"`{named}` is a file: this link gives no access to those of this device")
         values = {
-            name: read_texts([[text]], types[name]) if name in types else text
-            for name, text in asked.parameters.items()
+            name: _value(text, types[name], asked) if name in types else text for name, text in asked.parameters.items()
         }
         arguments = bind_parameters(job, (), values, offer, blobs)
     except ScriptError as error:
         raise PeerError(f"the script has errors: {error.diagnostics[0].message}") from None
     except ValueError as reason:  # includes ParameterError
         raise PeerError(str(reason)) from None
+    is_own_upload = asked.upload and not asked.guest
     # With its folder in the name, a script can be started again as it was.
     return Submission(
         text=asked.text, filename=str(folder / asked.filename) if asked.folder else asked.filename,
         job=job.name, arguments=arguments, queue=asked.queue, guest=asked.guest,
-        roots=(folder,) if asked.folder else (),
+        roots=(folder,) if asked.folder else (upload_folder(asked.upload, ""),) if is_own_upload else (),
     )  # fmt: skip
+
+
+def _value(text: str, kind: ScriptType, asked: TypedJob) -> object:
+    if not (asked.upload and kind.media):
+        return read_texts([[text]], kind)
+    files = uploaded_files(upload_folder(asked.upload, asked.guest))
+    found = [files[text]] if text in files else [files[each] for each in fnmatch.filter(files, text)]
+    if kind.name.endswith("Collection") and found:
+        return found
+    if len(found) != 1:
+        raise PeerError(f"{text} names {len(found)} of the uploaded files")
+    return found[0]

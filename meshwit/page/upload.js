@@ -1,0 +1,54 @@
+// Sends chosen files to the peer.
+
+import { h } from './elements.js';
+import { put, Refused } from './peer.js';
+import { bytes, count } from './texts.js';
+
+const BYTES_MAX = 4e9;
+
+export class Upload {
+  id = Array.from(crypto.getRandomValues(new Uint8Array(16)), (each) => each.toString(16).padStart(2, '0')).join('');
+  #sent = new Set();
+  #sentBytes = null;
+
+  /** Paths are relative to a chosen folder. Its hidden files are left out. */
+  constructor(chosen) {
+    const named = [...chosen].map((file) => [file.webkitRelativePath.replace(/^[^/]*\//, '') || file.name, file]);
+    this.files = new Map(named.filter(([path]) => !/(^|\/)\./.test(path)));
+    this.size = [...this.files.values()].reduce((sum, file) => sum + file.size, 0);
+  }
+
+  /** The paths with an extension, those at the top first. */
+  paths(extension) {
+    const found = [...this.files.keys()].filter((path) => path.toLowerCase().endsWith(extension));
+    return found.sort((a, b) => a.split('/').length - b.split('/').length || a.localeCompare(b));
+  }
+
+  /** Sends what has not arrived yet, and returns the upload's name. */
+  async send(redraw) {
+    if (this.size > BYTES_MAX)
+      throw new Refused(413, { message: `These files have ${bytes(this.size)}; the limit is ${bytes(BYTES_MAX)}.` });
+    let before = 0;
+    for (const [path, file] of this.files) {
+      const onProgress = (loaded) => {
+        this.#sentBytes = before + loaded;
+        redraw();
+      };
+      if (!this.#sent.has(path)) await put(`uploads/${this.id}?${new URLSearchParams({ path })}`, file, onProgress);
+      this.#sent.add(path);
+      before += file.size;
+    }
+    return this.id;
+  }
+
+  draw() {
+    return h(
+      'div',
+      { key: 'upload' },
+      h('p.quiet', null, `${count(this.files.size, 'file')}, ${bytes(this.size)} of at most ${bytes(BYTES_MAX)}`),
+      this.#sentBytes === null
+        ? null
+        : h('progress', { max: this.size, value: this.#sentBytes, 'aria-label': 'upload' }),
+    );
+  }
+}

@@ -1,0 +1,1 @@
+"""What the control API does for browsers alone: bookmarks, uploads and guests."""

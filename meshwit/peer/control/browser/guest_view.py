@@ -1,0 +1,58 @@
+"""What a link for submitting jobs may ask, and what it sees: its own jobs and nothing of the others."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Container
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.peer.control.guard import Message, Send
+
+_ALLOWED: Final = re.compile(
+    r"/v1/(?:mesh|peers|jobs|find|queue|tickets|check|plan|start|render|openapi\.json|(?:files|uploads)/[^/]+"
+    r"|jobs/([^/]+)/(?:events|script|results|timeline|pause|resume|cancel|edit))"
+)
+_ABOUT_OTHERS: Final = re.compile(rb'(?m)^data: ?\{"event": ?"(?:queued|earlier-run)".*\n')
+
+
+def guest_may(path: str, jobs: Container[str]) -> bool:
+    """True if a guest who has started these jobs may use a route."""
+    found = _ALLOWED.fullmatch(path)
+    return found is not None and (found[1] is None or found[1] in jobs)
+
+
+def for_guest(send: Send, path: str, jobs: Container[str]) -> Send:
+    """Remove other people's jobs from the response of a route."""
+
+    def own(views: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        return [
+            each | {"older": 0, "waiting": each["waiting"] and "for its turn"} for each in views if each["id"] in jobs
+        ]
+
+    edits: dict[str, Callable[[Any], object]] = {
+        "jobs": own,
+        "find": own,
+        "edit": lambda view: own([view])[0],
+        "queue": lambda queue: {"jobs": own(queue["jobs"]), "devices": []},
+        "mesh": lambda mesh: mesh | {"pending": [], "notices": [], "offers": [], "home": ""},
+    }
+    route, status = path.rpartition("/")[2], 0
+
+    async def edited(message: Message) -> None:
+        nonlocal status
+        status = message.get("status", status)
+        if "headers" in message:
+            message = {**message, "headers": [each for each in message["headers"] if each[0] != b"content-length"]}
+        elif status == 200 and (body := message.get("body")):
+            is_stream = route == "events"
+            body = (
+                _ABOUT_OTHERS.sub(b"", body)
+                if is_stream
+                else msgspec.json.encode(edits[route](msgspec.json.decode(body)))
+            )
+            message = {**message, "body": body}
+        await send(message)
+
+    return edited if route in (*edits, "events") else send

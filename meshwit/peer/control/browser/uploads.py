@@ -1,0 +1,99 @@
+"""Files that a browser sends for a job. An upload is a folder whose random name the browser chooses."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import re
+import shutil
+import time
+from pathlib import Path
+from typing import Final
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+
+from meshwit.blob import size_text
+from meshwit.files.atomic_write import whole_file
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.json_routes import error_response
+from meshwit.programs.paths import below
+from meshwit.system import SYSTEM
+
+PERSON_BYTES_MAX: Final = 4 * 10**9
+"""For all stored uploads of one person."""
+FILE_BYTES_MIN: Final = 100_000
+"""What a file or folder counts as at least, which limits their number."""
+SPARE_BYTES: Final = 10**9
+KEPT_S: Final = 3 * 86_400
+STALL_S: Final = 60.0
+GUEST_KEY: Final = "meshwit.guest"
+"""Holds a guest's name in the scope of a request."""
+
+
+def upload_folder(upload: str, guest: str) -> Path:
+    """The folder of an upload, which need not exist. Raises PeerError."""
+    if not re.fullmatch(r"[0-9a-f]{32}", upload):
+        raise PeerError("the name of an upload has 32 hex digits")
+    return SYSTEM.cache_folder() / "uploads" / hashlib.sha256(guest.encode()).hexdigest()[:16] / upload
+
+
+def uploaded_files(folder: Path) -> dict[str, Path]:
+    """The files of an upload by their paths in it. Raises PeerError if there are none."""
+    if not (
+        files := {each.relative_to(folder).as_posix(): each for each in sorted(folder.rglob("*")) if each.is_file()}
+    ):
+        raise PeerError("the upload is no longer stored", "choose the files again")
+    return files
+
+
+class Uploads:
+    """Receives one file per person at a time."""
+
+    def __init__(self) -> None:
+        self._turns: dict[Path, asyncio.Lock] = {}
+        self._used: dict[Path, tuple[Path, int]] = {}
+
+    async def receive(self, request: Request) -> Response:
+        """Store the body under `?path=`."""
+        try:
+            folder = upload_folder(request.path_params["upload"], request.scope.get(GUEST_KEY, ""))
+            path, size = request.query_params.get("path", ""), int(request.headers.get("content-length", "-1"))
+            file = below(folder, os.fsencode(path))
+            if size < 0 or "transfer-encoding" in request.headers:
+                return error_response(411, "an upload needs a Content-Length")
+            async with self._turns.setdefault(folder.parent, asyncio.Lock()):
+                await self._reserve(
+                    folder, max(size, FILE_BYTES_MIN) + FILE_BYTES_MIN * sum(not each.exists() for each in file.parents)
+                )
+                file.parent.mkdir(parents=True, exist_ok=True)
+                with whole_file(file) as target:
+                    chunks = request.stream()
+                    while chunk := await asyncio.wait_for(anext(chunks, b""), STALL_S):
+                        await asyncio.to_thread(target.write, chunk)
+        except PeerError as error:
+            return error_response(409, error.message, error.hint)
+        except (OSError, ValueError, ClientDisconnect) as error:
+            return error_response(409, f"the file was not stored: {getattr(error, 'strerror', None) or error}")
+        return Response(b"null", media_type="application/json")
+
+    async def _reserve(self, folder: Path, size: int) -> None:
+        latest, used = self._used.get(folder.parent, (None, 0))
+        if latest != folder:
+            used = await asyncio.to_thread(_tidy_and_measure, folder.parent)
+        if used + size > PERSON_BYTES_MAX:
+            raise PeerError(
+                f"a person's uploads are limited to {size_text(PERSON_BYTES_MAX)}", "each is kept for 3 days"
+            )
+        if shutil.disk_usage(folder.parent).free < size + SPARE_BYTES:
+            raise PeerError("the disk of this device has no room for the upload")
+        self._used[folder.parent] = folder, used + size
+
+
+def _tidy_and_measure(person: Path) -> int:
+    person.mkdir(0o700, parents=True, exist_ok=True)
+    for each in person.parent.glob("*/*"):
+        if time.time() - each.stat().st_mtime > KEPT_S:
+            shutil.rmtree(each, ignore_errors=True)
+    return sum(max(each.stat().st_size, FILE_BYTES_MIN) for each in person.rglob("*"))

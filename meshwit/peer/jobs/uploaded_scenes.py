@@ -1,0 +1,110 @@
+"""Renders a scene that a browser has uploaded. Only the uploaded files are sent, and the scene's scripts never run."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import msgspec
+from starlette.routing import BaseRoute, Route
+
+from meshwit.blob import Blob, BlobSource
+from meshwit.lazy import lazy_module
+from meshwit.model.display_text import one_line
+from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
+from meshwit.outcome import TaskFault
+from meshwit.peer.control.api import JobsApi, PeerError, Submission
+from meshwit.peer.control.browser.uploads import Uploads, upload_folder, uploaded_files
+from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.control.json_routes import post_route
+from meshwit.plugins.blender.frame_lists import frame_labels, parse_frames
+from meshwit.plugins.blender.scene_types import ScenePlanValue, SceneSettingsValue
+from meshwit.plugins.blender.types import BLEND_MEDIA_TYPE, check_blend_file
+
+if TYPE_CHECKING:
+    from meshwit.plugins.blender import scene_archive
+else:
+    scene_archive = lazy_module("meshwit.plugins.blender.scene_archive")
+
+FRAMES_MAX: Final = 10_000
+KEEP_S: Final = 7 * 86_400.0
+_SCRIPT: Final = """Job:Render(Blob:scene, IntCollection:frames, SceneSettings:settings, String:frameLabels)
+{%s
+    BlobCollection:shots = Grid.ForEach(frame in frames, ProcessingOptions(OnError: "Skip"))
+        => Render.SceneShot(scene, frame, settings);%s
+}
+"""
+_BAKE: Final = "\n    scene = Render.Bake(scene);"
+_VIDEO: Final = "\n    Blob:video = Render.Film(scene, shots, frames[0]);"
+
+
+class UploadedScene(msgspec.Struct, frozen=True):
+    """A `.blend` file by its path in an upload. `frames` are written as `10-50,80`; empty for the scene's."""
+
+    upload: str
+    path: str
+    frames: str = ""
+    percent: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+    queue: JobOptions = NO_OPTIONS
+    guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
+
+
+def upload_routes(jobs: JobsApi, store: BlobSource) -> list[BaseRoute]:
+    """The routes for uploading files and rendering them."""
+    return [
+        Route("/v1/uploads/{upload}", Uploads().receive, methods=["PUT"]),
+        post_route("render", UploadedScene, render_upload, lambda asked: render_upload(jobs, store, asked)),
+    ]
+
+
+async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) -> str:
+    """Start to render an uploaded scene, delete the upload, and return the job's id."""
+    folder, name = upload_folder(asked.upload, asked.guest), one_line(asked.path.rpartition("/")[2], TITLE_CHARS_MAX)
+    try:
+        wanted = parse_frames(asked.frames)[: FRAMES_MAX + 1]
+        scene = await asyncio.to_thread(_packed, folder, asked.path, store)
+    except (OSError, ValueError) as reason:
+        raise PeerError(str(reason)) from None
+    plan = await _plan(jobs, scene, wanted)
+    if len(plan.frames) > FRAMES_MAX:
+        raise PeerError(f"at most {FRAMES_MAX:,} frames can be rendered from the browser", "choose a range of frames")
+    if missing := ", ".join(Path(each).name for each in plan.missing[:5]):
+        raise PeerError(
+            f"{name} uses files that were not uploaded: {missing}", "upload its folder, or pack them into it"
+        )
+    is_video = bool(plan.film) and plan.frames == list(range(plan.frames[0], plan.frames[-1] + 1))
+    settings = SceneSettingsValue(percent=asked.percent, needs=plan.needs)
+    submission = Submission(
+        text=_SCRIPT % (_BAKE * bool(plan.unbaked), _VIDEO * is_video), filename=name, job="Render", roots=(),
+        arguments=[scene, plan.frames, settings, frame_labels(plan, plan.frames)], guest=asked.guest, keep_s=KEEP_S,
+        queue=msgspec.structs.replace(asked.queue, title=asked.queue.title or name),
+    )  # fmt: skip
+    run = await jobs.submit(submission, lambda _: None)
+    run.detach()
+    await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+    return run.id
+
+
+def _packed(folder: Path, path: str, store: BlobSource) -> Blob:
+    files = uploaded_files(folder.resolve())
+    if path not in files:
+        raise ValueError(f"{path} was not uploaded")
+    check_blend_file(files[path], path)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+        scene_archive.write_archive([files[path], *files.values()], archive := Path(scratch, "scene.zip"))
+        return store.put_file(archive, BLEND_MEDIA_TYPE, files[path].name)
+
+
+async def _plan(jobs: JobsApi, scene: Blob, frames: list[int]) -> ScenePlanValue:
+    outcomes: list[tuple[int, Any]] = []
+    stream = jobs.open_stream(OpenStream(activity="Render.Plan", arguments=3), outcomes.extend, lambda _: None)
+    stream.append([(scene, "", frames)])
+    stream.close()
+    reason = await stream.ended()
+    if outcomes and isinstance(plan := outcomes[0][1], ScenePlanValue):
+        return plan
+    faults = [each.message for _, each in outcomes if isinstance(each, TaskFault)]
+    raise PeerError(f"the scene cannot be read: {next(iter(faults), reason)}")
