@@ -30,6 +30,7 @@ SHARED = {
     "meshwit.outcome",
     "meshwit.model.activity_warnings",
     "meshwit.model.ids",
+    "meshwit.model.number_ranges",
     "meshwit.model.job_environment",
     "meshwit.model.job_options",
     "meshwit.model.display_text",

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_pattern
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.number_ranges import numbers_in
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)
 _SECONDS = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
@@ -109,10 +110,7 @@ def checked_roots(roots: list[Path]) -> tuple[Path, ...]:
 
 def parse_ranges(text: str, noun: str) -> list[int]:
     """The numbers of `10-50,80`. Raises CommandError."""
-    found: dict[int, None] = {}
-    for part in filter(None, text.split(",")):
-        first, dash, last = part.strip().partition("-")
-        if not first.isdecimal() or (dash and not last.isdecimal()) or not 0 <= int(last or first) - int(first) < 2**21:
-            raise CommandError(f'"{text}" is not a valid {noun} range', "for example, 10-50,80")
-        found |= dict.fromkeys(range(int(first), int(last or first) + 1))
-    return list(found)
+    try:
+        return numbers_in(text, noun)
+    except ValueError as error:
+        raise CommandError(str(error), "for example, 10-50,80") from None

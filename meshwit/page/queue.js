@@ -17,7 +17,7 @@ export function queue(redraw) {
     job.id,
     h('a', { href: jobAddress(job) }, titleOf(job)),
     job.owner,
-    waitingText(job) || (job.state === 'running' ? count(job.slots, 'slot') : state(job.state)),
+    waitingText(job) || (job.slots ? count(job.slots, 'slot') : state(job.state)),
     job.total ? `${number(job.done)} of ${number(job.total)}` : '',
     job.may_steer && !may('look')
       ? numberField(

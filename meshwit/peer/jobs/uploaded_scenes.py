@@ -15,12 +15,13 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
+from meshwit.model.number_ranges import numbers_in
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.api import JobsApi, PeerError, Submission
 from meshwit.peer.control.browser.uploads import Uploads, upload_folder, uploaded_files
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.json_routes import post_route
-from meshwit.plugins.blender.frame_lists import frame_labels, parse_frames
+from meshwit.plugins.blender.frame_lists import frame_labels
 from meshwit.plugins.blender.scene_types import ScenePlanValue, SceneSettingsValue
 from meshwit.plugins.blender.types import BLEND_MEDIA_TYPE, check_blend_file
 
@@ -64,7 +65,7 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
     """Start to render an uploaded scene, delete the upload, and return the job's id."""
     folder, name = upload_folder(asked.upload, asked.guest), one_line(asked.path.rpartition("/")[2], TITLE_CHARS_MAX)
     try:
-        wanted = parse_frames(asked.frames)[: FRAMES_MAX + 1]
+        wanted = numbers_in(asked.frames, "frame")[: FRAMES_MAX + 1]
         scene = await asyncio.to_thread(_packed, folder, asked.path, store)
     except (OSError, ValueError) as reason:
         raise PeerError(str(reason)) from None
