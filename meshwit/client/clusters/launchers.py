@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from meshwit.client.clusters.cluster_files import ClusterSettings
 from meshwit.client.clusters.peer_script import PYTHON_VARIABLE
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 _distributed, _ray = lazy_module("distributed"), lazy_module("ray")
 
@@ -49,12 +50,13 @@ class Launcher(Protocol):
 
 def _script_runner(command: list[str], script: str, is_cancelled: Callable[[], bool] = bool) -> Callable[[], str]:
     """A nested function is pickled by value, so a worker without meshwit can still report that."""
+    group = dict(SYSTEM.own_group_options)  # Ray kills a worker's group, which would leave the peer's files behind
 
     def run_peer() -> str:
         last: deque[bytes] = deque(maxlen=20)
         pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with subprocess.Popen(
-            command, bufsize=0, env={**os.environ, PYTHON_VARIABLE: sys.executable}, **pipes
+            command, bufsize=0, env={**os.environ, PYTHON_VARIABLE: sys.executable}, **pipes, **group
         ) as process:
             assert process.stdin and process.stdout
             try:
