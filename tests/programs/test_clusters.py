@@ -69,8 +69,8 @@ def test_a_peer_takes_no_task_that_outlasts_it(cluster):
     (shell.folder / "a.wit").write_text("""Job:Main(Double:limit) {
         Trace(Grid.ForEach(n in Int.Range(0, 8), ProcessingOptions(TimeLimit: limit)) => Program.Run("sleep 0.7"));
     }""")
-    assert "lab-" in shell("meshwit run a.wit --limit 60").stdout
-    assert "lab-" not in shell("meshwit run a.wit --limit 900").stdout
+    assert '"lab-' in shell("meshwit run a.wit --limit 60").stderr
+    assert '"lab-' not in shell("meshwit run a.wit --limit 900").stderr
 
 
 @pytest.mark.long
