@@ -40,5 +40,6 @@ KNOWN_SEEDS: Final[tuple[tuple[str, int, str], ...]] = (
         560,
         "a standby whose leader died before announcing it was expected to take over, so the job was not resumed",
     ),
+    ("nat-jobs", 356, "a leader that learned several records at once assigned an item from a later one"),
 )
 """Scenario, seed, and error."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import io
 import pickle
 from collections.abc import Sequence
+from typing import Any
 
 from msgspec.structs import replace
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.files.received_files import has_deferred_write
 from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.runtime.commands import Path
 from meshwit.peer.leader.effects import Effect
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.main import send
@@ -50,7 +52,15 @@ def learn_records(leader: JobLeader, codec: Codec, now: float, replay: Replay) -
 
 
 def _learn(leader: JobLeader, history: DecodedHistory, now: float) -> list[Effect]:
-    effects = [effect for each in history.results for effect in leader.learned(*each, now)]
+    # One call per step: each call frees slots, which must not get items whose results are in a later record.
+    steps: dict[Path, dict[int, Any]] = {}
+    for path, numbers, values in history.results:
+        results = steps.setdefault(path, {})
+        for number, value in zip(numbers, values, strict=False):
+            results.setdefault(number, value)
+    effects = [
+        effect for path, each in steps.items() for effect in leader.learned(path, list(each), list(each.values()), now)
+    ]
     return effects + [effect for each in history.answers for effect in leader.answer_learned(*each, now)]
 
 
