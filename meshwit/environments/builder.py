@@ -7,6 +7,7 @@ import contextlib
 import errno
 import shutil
 import sys
+import uuid
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
@@ -58,7 +59,7 @@ class _Build:
         self, store: EnvironmentStore, recipe: EnvironmentRecipe, fetch: FetchWheel, report: Callable[[str], None]
     ) -> None:
         self._store, self._recipe, self._fetch, self._report = store, recipe, fetch, report
-        self._folder, self._scratch = store.folder / recipe.key, store.folder / "scratch"
+        self._folder, self._scratch = store.folder / recipe.key, store.folder / f"scratch-{uuid.uuid4().hex[:8]}"
         self._transfers = asyncio.Semaphore(TRANSFERS_MAX)
 
     async def run(self) -> EnvironmentLease:
@@ -71,7 +72,7 @@ class _Build:
             await asyncio.to_thread(remove_environment, self._folder)
             raise
         finally:
-            await asyncio.to_thread(shutil.rmtree, self._scratch, ignore_errors=True)
+            asyncio.get_running_loop().run_in_executor(None, remove_environment, self._scratch)  # calls need not wait
         return EnvironmentLease(self._folder)
 
     async def _create(self) -> Path:
@@ -102,8 +103,8 @@ class _Build:
         (packages / "zz-meshwit-layers.pth").write_text(layers)
 
     def _link_cached(self, packages: Path) -> list[PackagePin]:
-        """Take what other environments have, and return the rest."""
-        missing = list(self._recipe.pins)
+        """Take what other environments have, and return the rest, largest first."""
+        missing = sorted(self._recipe.pins, key=lambda each: -each.size)
         for folder, stored in self._store.complete().items():
             if stored.recipe.version == self._recipe.version:
                 installed = Inventory([folder / packages]).packages

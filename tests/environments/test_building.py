@@ -8,18 +8,23 @@ import shutil
 import socket
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from meshwit.environments.builder import provide
 from meshwit.environments.caller import package_folders
-from meshwit.environments.descriptions import THIS_PYTHON, BuildError, CallerPython, DeclaredNeeds
+from meshwit.environments.descriptions import THIS_PYTHON, BuildError, CallerPython, DeclaredNeeds, PinQuery
 from meshwit.environments.inventory import Inventory
 from meshwit.environments.recipes import EnvironmentRecipe, recipe_for
 from meshwit.environments.repacking import write_wheel
 from meshwit.environments.script_metadata import read_metadata
 from meshwit.environments.store import EnvironmentStore
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.jobs.environment_service import EnvironmentService
+from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.environments import PackageRequest
 from meshwit.system import SYSTEM
 from tests.environments.packages import FOREIGN, install, layered_python, publish, uv
 
@@ -155,3 +160,17 @@ def test_inline_metadata(tmp_path, lines, expected):
     (script := tmp_path / "s.py").write_text(f"#!/bin/python\n# /// script\n{lines}\n", newline="\r\n")
     with contextlib.nullcontext() if expected else pytest.raises(ValueError, match=r"s\.py is invalid"):
         assert read_metadata(script) == expected
+
+
+def test_only_devices_of_the_same_owner_get_packages(lab):
+    install(lab.packages, "secret", "1")
+    request = PackageRequest(1, PinQuery((str(lab.packages),), ("secret",), (), {}))
+
+    async def ask(peer):
+        answer = asyncio.Future()
+        device = SimpleNamespace(me="me", store=BlobStore(lab.folder / "blobs"), environments_bytes=0)
+        EnvironmentService(device, lambda _, message: answer.set_result(message), "own".__eq__).received(peer, request)
+        return (await answer).pinned.roots
+
+    assert (asyncio.run(ask("own")), asyncio.run(ask("stranger"))) == (("secret",), ())
+    assert CallingProgram("tenant", python=CALLER).elsewhere(same_person=False).python is None

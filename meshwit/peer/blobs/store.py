@@ -95,6 +95,20 @@ class BlobStore:
                 self._name_path(blob.hash).write_text(name, encoding="utf-8", errors="replace")
         return blob
 
+    def put_written(self, write: Callable[[Path], None]) -> Blob:
+        """Store the file that a function writes, without copying it. Raises OSError."""
+        part = self.part_path(secrets.token_hex(32))
+        try:
+            part.parent.mkdir(parents=True, exist_ok=True)
+            write(part)
+            with part.open("rb") as file:
+                blob = self.bind(file_hash(file), part.stat().st_size, DEFAULT_MEDIA_TYPE)
+            self._place(blob.hash).parent.mkdir(exist_ok=True)
+            replace_with_same_content(part, self._place(blob.hash))
+        finally:
+            part.unlink(missing_ok=True)
+        return blob
+
     def name(self, blob: Blob) -> str:
         """The display name of the file last stored with these bytes; empty if unknown here."""
         try:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import tempfile
 from collections.abc import Callable, Set
 from functools import partial
 from pathlib import Path
@@ -153,8 +152,6 @@ class EnvironmentService:
             package = inventory_of(query.folders).packages.get(pin.name)
             if package is None or package.pin != pin:
                 raise BuildError(f"{pin.name} has changed")
-            with tempfile.TemporaryDirectory() as folder:
-                write_wheel(package, file := Path(folder, "wheel"))
-                blob = self._blobs.put_file(file)
+            blob = self._blobs.put_written(partial(write_wheel, package))
             self._wheels[pin] = blob.hash, blob.size
         return self._wheels[pin]
