@@ -22,7 +22,7 @@ def main() -> None:
         print(USAGE)
         sys.exit(0 if command in (["--help"], ["-h"]) else 2)
     try:
-        if "-c" in command and hasattr(_socket, "AF_UNIX"):
+        if "-c" in command and hasattr(_socket, "AF_UNIX") and "MESHWIT_IN_RUN" not in os.environ:
             _compile_on_mesh(command)
     except (OSError, EOFError, ValueError):
         pass

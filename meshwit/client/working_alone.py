@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 from collections.abc import Callable, Sequence
 from functools import cache
@@ -11,6 +12,7 @@ from pathlib import Path
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.console import log_warning
 from meshwit.model.display_text import sanitize
+from meshwit.model.job_environment import IN_RUN_VARIABLE
 from meshwit.peer.control.api import MeshView, PeerError
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.control.views import Finding
@@ -36,10 +38,10 @@ def notice_texts(notices: Sequence[Finding]) -> list[str]:
 
 
 def in_task() -> bool:
-    """True in a worker process. Calls from there use processes of their own: those of the peer may all be busy with
-    tasks that wait like this one."""
+    """True in a worker process or a run. Calls from there use processes of their own: those of the peer may all be
+    busy with tasks that wait like this one."""
     spec = getattr(sys.modules["__main__"], "__spec__", None)
-    return spec is not None and spec.name == "meshwit.peer.exec.worker_main"
+    return IN_RUN_VARIABLE in os.environ or (spec is not None and spec.name == "meshwit.peer.exec.worker_main")
 
 
 def warn_unusable_members(folder: Path, mesh: Callable[[], MeshView]) -> None:

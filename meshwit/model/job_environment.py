@@ -12,6 +12,8 @@ import msgspec
 
 from meshwit.system import SYSTEM
 
+IN_RUN_VARIABLE: Final = "MESHWIT_IN_RUN"
+"""Set for a program that occupies slots, and so must not wait for others."""
 _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
 """Prefixes of the variables that determine what a peer offers."""
 _OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPWD", "SHLVL", "_"})

@@ -110,7 +110,7 @@ class CallerFolder:
             [os.fsencode(each) for each in needs.append_only], ContentPacker(self._store).data(stdin),
             {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}, self._umask,
             os.fsencode(self._folder) if in_place or self._local else b"", in_place, options.timeout_s, is_last_try,
-            [needs.program] if needs.program else [],
+            [needs.program] if needs.program else [], rewritten=list(map(os.fsencode, needs.rewritten)),
         )  # fmt: skip
         return PreparedRun(pack(request, [request.stdin, *view.contents()], self._store), view.entries, in_place, why)
 

@@ -42,6 +42,7 @@ class CommandNeeds:
     Attributes:
         paths, patterns: relative to the folder; they need not exist.
         append_only: the targets of `>>`.
+        rewritten: the targets of `>`.
         outside: the first path that it names outside the folder or by an absolute path, or empty.
         variables: the caller's variables and functions that it uses.
         program: its first word, unless the shell provides that itself.
@@ -51,6 +52,7 @@ class CommandNeeds:
         self.paths: dict[str, None] = {}
         self.patterns: dict[str, None] = {}
         self.append_only: dict[str, None] = {}
+        self.rewritten: dict[str, None] = {}
         self.outside = ""
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
@@ -80,6 +82,8 @@ class CommandNeeds:
             self._read(self._environment[name])
         if word.is_program and word.text in _PRINT_ABSOLUTE_PATHS:
             self.outside = self.outside or str(self._folder)
+        if word.after == ">":
+            self.rewritten |= dict.fromkeys(self._resolve(word.text))
         if word.after == ">>":
             self.append_only |= dict.fromkeys(self._resolve(word.text))
         elif not (word.is_program and "/" not in word.text):

@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource
+from meshwit.model.job_environment import IN_RUN_VARIABLE
 from meshwit.programs.messages import ContentPacker, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.process import run_process, shell_arguments
 from meshwit.programs.workspace import KeptWorkspace, Workspace
@@ -80,6 +81,7 @@ def _environment(request: RunRequest, host: RunHost) -> dict[str, str]:
         variables = dict(own)
     variables |= {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
     variables.pop("PWD", None)
+    variables[IN_RUN_VARIABLE] = "1"
     return variables | {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}
 
 
@@ -144,7 +146,7 @@ def _with_outputs(
         if reply.error or reply.signal or (reply.exit_code and not request.keep_failed):
             _workspace.discard()
         elif not request.in_place:
-            changes, missed = workspace.collect(packer, request.append_only)
+            changes, missed = workspace.collect(packer, request.append_only, request.rewritten)
             reply = msgspec.structs.replace(reply, changes=changes, missed=missed)
     except (OSError, ValueError) as reason:
         _workspace.discard()

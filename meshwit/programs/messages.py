@@ -86,6 +86,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         keep_failed: return the changes of a run whose exit code is not 0; false if it would be retried.
         programs: must be installed on other devices.
         probe: a command, and the output that it must have on this device.
+        rewritten: the targets of `>`.
     """
 
     command: bytes
@@ -101,6 +102,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     keep_failed: bool = True
     programs: list[str] = []
     probe: tuple[str, bytes] | None = None
+    rewritten: list[bytes] = []
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):

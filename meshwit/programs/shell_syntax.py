@@ -68,7 +68,7 @@ class ShellScanner:
         self._open: list[str] = []
         self._redirection = self._last = ""
         self._expects_program = True
-        self._has_here_document = False
+        self._has_here_document = self._has_quoted_case = self._may_evaluate = False
 
     def feed(self, text: str) -> ShellScanner:
         """Read more of the command."""
@@ -90,6 +90,12 @@ class ShellScanner:
         place = next((_EVALUATING[each] for each in self._open if each in _EVALUATING), "")
         if self._has_here_document:
             place = "a command with a here-document"
+        elif self._has_quoted_case:  # the `)` of its patterns hides where the substitution ends
+            place = 'a command with `"$(case …)"`'
+        elif self._redirection == ">&":  # bash expands it twice
+            place = "the target of `>&`; use `&>`"
+        elif self._may_evaluate and re.search(r"(?s)\[.*[$`]", value):
+            place = "a command with `[[` or `let`"
         elif self._last in ("\\", "$") and self._context != "'":
             place = f"a word after `{self._last}`"
         elif "`" in self._open and re.search(r'[`\\"\']', value):
@@ -169,5 +175,7 @@ class ShellScanner:
             return
         if self._expects_program and not word.after and not _BEFORE_PROGRAM.fullmatch(word.text):
             word.is_program, self._expects_program = True, False
+            self._has_quoted_case |= word.text == "case" and '"' in self._open
+            self._may_evaluate |= word.text in ("[[", "let")
         self._words.append(word)
         self._word, self._redirection = None, ""

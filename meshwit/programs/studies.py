@@ -74,4 +74,5 @@ def typed(text: str) -> int | float | str:
     """A number if the string is one. Leading zeros and more than 15 digits mark an identifier."""
     if re.fullmatch(r"[-+]?\d+", text):
         return int(text) if re.fullmatch(r"[-+]?(0|[1-9]\d{0,14})", text) else text
-    return float(text.lower().replace("d", "e")) if re.fullmatch(_NUMBER, text) else text
+    number = float(text.lower().replace("d", "e")) if re.fullmatch(_NUMBER, text) else math.nan
+    return number if math.isfinite(number) else text

@@ -13,7 +13,7 @@ import stat
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -114,8 +114,12 @@ class Workspace:
             ):
                 self._place(path, wanted[path])
 
-    def collect(self, packer: ContentPacker, append_only: Sequence[bytes] = ()) -> tuple[Entries, list[bytes]]:
+    def collect(
+        self, packer: ContentPacker, append_only: Sequence[bytes] = (), rewritten: Container[bytes] = ()
+    ) -> tuple[Entries, list[bytes]]:
         """Take out what a run changed. Also returns the omitted paths that it tried to use.
+
+        A file that gained lines at its end counts as appended to, unless it is known to be `rewritten`.
 
         Raises:
             OSError, ValueError: the changes cannot be returned. The workspace is then unusable.
@@ -144,7 +148,8 @@ class Workspace:
                 found[path] = file.lstat()
             elif before and before.entry.kind is EntryKind.OMITTED and path not in found:
                 raise ValueError(f"it moved or deleted {shown(path)}, which was not sent: add it with --with")
-            if change := self._change(path, found.get(path), packer, appends=path in append_only):
+            appends, rewrites = path in append_only, path in rewritten
+            if change := self._change(path, found.get(path), packer, appends=appends, rewrites=rewrites):
                 changes[path] = change
         self._remove(touched)
         return changes, missed
@@ -184,7 +189,7 @@ class Workspace:
         return below(Path(os.fsdecode(self._source)), path).open("rb")
 
     def _change(
-        self, path: bytes, status: os.stat_result | None, packer: ContentPacker, *, appends: bool
+        self, path: bytes, status: os.stat_result | None, packer: ContentPacker, *, appends: bool, rewrites: bool
     ) -> PathEntry | None:
         file, placed = self.folder / os.fsdecode(path), self._placed.get(path)
         if status is None:
@@ -205,7 +210,7 @@ class Workspace:
                     return None
                 new.seek(max(0, before.size - 1))
                 ends_line = new.read(min(1, before.size)) in (b"\n", b"" if appends else None)
-                if is_extended and status.st_size > before.size and (appends or ends_line):
+                if is_extended and status.st_size > before.size and (appends or (ends_line and not rewrites)):
                     with (rest := self.private / "appended").open("wb") as copy:
                         shutil.copyfileobj(new, copy)
                     return PathEntry(EntryKind.APPENDED, packer.file(rest, status.st_size - before.size), mode)

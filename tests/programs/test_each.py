@@ -185,3 +185,9 @@ def test_killed_peers_lose_and_repeat_nothing(tmp_path):
         assert "peer" in shell.finish(process, 255).stderr
         shell(line.replace("each", "each --here"))
         shell("sort -n log | diff - <(seq 70)")
+
+
+@long
+def test_runs_that_use_meshwit_do_not_wait_for_their_own_slots(elsewhere):
+    (elsewhere.folder / "p.py").write_text("import meshwit\nprint(*meshwit.map(abs, [-1]))")
+    assert elsewhere("meshwit each --cores 2 python p.py ::: a b").stdout == "1\n1\n"

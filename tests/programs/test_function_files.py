@@ -82,3 +82,12 @@ def test_many_short_calls_append_once_each_also_if_they_raise(elsewhere):
             print(sum(bool(each.exception()) for each in [pool.submit(f, n) for n in range(700, 1500)]))"""
     assert run(elsewhere, body, main).stdout == "2\n"
     elsewhere("cut -d ' ' -f 1 log | sort -n | diff - <(seq 1499) && test $(grep -c /d1/ log) -gt 1")
+
+
+def test_a_rewritten_file_that_grew_is_not_appended_to(elsewhere):
+    body = "Path('in/3.txt').write_text(''.join(f'{i}\\n' for i in range(3, 12))); time.sleep(1)"
+    main = """
+        with meshwit.Executor(requires='not home') as pool:
+            [pool.submit(f, n) for n in range(2)]"""
+    run(elsewhere, body, main)
+    elsewhere("seq 3 11 | diff - in/3.txt")

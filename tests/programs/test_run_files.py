@@ -135,8 +135,27 @@ def test_values_are_never_interpreted(runs):
     check()
 
 
-@pytest.mark.parametrize("command", ["echo $(({} + 1))", "echo `cat {}`", "cat <<E\n{}\nE", "x # {}", "echo \\{}"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "echo $(({} + 1))",
+        "echo `cat {}`",
+        "cat <<E\n{}\nE",
+        "x # {}",
+        "echo \\{}",
+        "x >& {}.log",
+        "[[ {} -gt 1 ]]",
+        'echo "$(case a in a) echo {};; esac)"',
+    ],
+)
 def test_a_value_is_refused_where_quotes_do_not_protect_it(command):
     assert "12" in Template(command).command(Inputs(["12"]))
     with pytest.raises(ValueError, match="cannot be quoted safely"):
-        Template(command).command(Inputs(["`a`"]))
+        Template(command).command(Inputs(["a[`a`]"]))
+
+
+def test_a_rewritten_file_that_grew_is_not_appended_to(runs):
+    runs.shell("seq 1 > list")
+    for finish in [runs.start("seq 3 > list") for _ in range(2)]:
+        finish()
+    assert runs.shell.files() == {"list": b"1\n2\n3\n"}

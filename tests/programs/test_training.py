@@ -79,3 +79,9 @@ def test_averaging_survives_a_killed_device(tmp_path):
 def test_the_search_finds_what_a_serial_one_finds(elsewhere):
     serial = elsewhere(f"""sed 's/"meshwit"/"sequential"/' {EXAMPLES}/search.py | python""").stdout
     assert elsewhere(f"python {EXAMPLES}/search.py").stdout == serial != ""
+
+
+def test_the_last_checkpoint_of_a_failing_rank_comes_back(elsewhere):
+    (elsewhere.folder / "t.py").write_text("with open('state', 'w') as file: file.write('saved')\nraise SystemExit(1)")
+    elsewhere("meshwit train --requires 'not home' t.py", 1)
+    assert elsewhere.files()["state"] == b"saved"

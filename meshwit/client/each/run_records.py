@@ -120,12 +120,14 @@ class GrowingTable:
         self.file = file
         self._separator = "\t" if file.suffix.lower() == ".tsv" else ","
         self._has_header = resume and file.is_file() and file.stat().st_size > 0
+        self._lacks_line_end = self._has_header and not file.read_bytes().endswith(b"\n")
 
     def add(self, row: Mapping[str, Any]) -> None:
         """Append a row. Raises OSError."""
         text: str = _table_writing.table_text(list(row), [list(row.values())], self._separator, ".")
         header: str = _table_writing.table_text(list(row), [], self._separator, ".")
         with self.file.open("ab" if self._has_header else "wb") as file:
+            file.write(b"\n" * self._lacks_line_end)
             file.write(
                 os.fsencode(
                     text.removeprefix(header * self._has_header)
@@ -134,7 +136,7 @@ class GrowingTable:
                     + "\n"
                 )
             )
-        self._has_header = True
+        self._has_header, self._lacks_line_end = True, False
 
     def rows(self) -> list[list[str]]:
         """The header and the latest row of each run, by number. Raises OSError and ValueError."""

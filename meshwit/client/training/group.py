@@ -22,6 +22,7 @@ from meshwit.client.device.peer_names import only_on
 from meshwit.client.executor.executor import Executor
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.model.display_text import count_text, one_line
+from meshwit.model.job_environment import IN_RUN_VARIABLE
 from meshwit.peer.control.views import PeerView
 from meshwit.pycall.training.ranks import POLL_S, Endpoint, RankSet, run_ranks, survey
 
@@ -174,7 +175,7 @@ class _Attempt:
         variables: dict[str, object] = {
             "MASTER_ADDR": master.address, "MASTER_PORT": master.port, "WORLD_SIZE": size, "ROLE_WORLD_SIZE": size,
             "LOCAL_WORLD_SIZE": count, "GROUP_RANK": place, "GROUP_WORLD_SIZE": len(members),
-            "TORCHELASTIC_RESTART_COUNT": restart, "TORCHELASTIC_RUN_ID": "meshwit",
+            "TORCHELASTIC_RESTART_COUNT": restart, "TORCHELASTIC_RUN_ID": "meshwit", IN_RUN_VARIABLE: 1,
         }  # fmt: skip
         defaults = {f"{each}_NUM_THREADS": str(cores) for each in ("OMP", "MKL", "OPENBLAS")}
         defaults |= {

@@ -31,6 +31,8 @@ class TrainingScript:
 
     def __init__(self, script: Path, arguments: Sequence[str], include: Sequence[str]) -> None:
         self._folder, self._began = Path.cwd(), time.time()
+        if not script.is_file():
+            raise ValueError(f"there is no script {script}: the first argument is a Python file")
         try:
             self._included = [included_pattern(self._folder, each) for each in (str(script), *include)]
         except NotPortableError as reason:

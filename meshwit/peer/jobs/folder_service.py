@@ -94,8 +94,8 @@ class FolderService:
     async def _respond(self, peer: PeerId, request: FolderRequest, body: bytes) -> None:
         try:
             answer = await self._answer(peer, request, body)
-        except msgspec.MsgspecError as reason:
-            answer = FolderAnswer(refusal=str(reason))
+        except Exception as reason:  # without an answer, the call would wait for ever
+            answer = FolderAnswer(refusal=ascii(reason))
         self._say(peer, FolderResponse(request.serial), [msgspec.msgpack.encode(answer)])
 
     async def _answer(self, peer: PeerId, request: FolderRequest, body: bytes) -> FolderAnswer:

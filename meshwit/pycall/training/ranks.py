@@ -109,7 +109,8 @@ def _supervise(
             for chunk in iter(partial(printed.read, 1 << 20), b""):
                 write(chunk)
             failed = [(ranks.first_rank + local, code) for local, code in enumerate(codes) if code]
-            if (began := time.monotonic()) >= sync_at and not failed:  # a killed process may have left half a file
+            was_killed = any(not 0 < code < 128 for _, code in failed)  # it may have left half a file
+            if ((began := time.monotonic()) >= sync_at or failed) and not was_killed:
                 sync()
                 sync_at = began + max(SYNC_S, min(60.0, (time.monotonic() - began) / SYNC_SHARE_MAX))
             if failed or None not in codes:

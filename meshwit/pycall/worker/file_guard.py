@@ -181,9 +181,10 @@ class ForeignFiles:
                     self._calls = False
                 self._refused = self._refused or self._refusal_elsewhere()
                 returned = self._local_path_in(value)
+                reason = self._refused or (returned and _file_reason(returned))
                 self._finish(commit=has_returned and not (returned or ForeignFiles.call_failed))
-                if self._refused or returned:
-                    raise ForeignFileError(self._refused or _file_reason(returned))
+                if self._refused or reason:
+                    raise ForeignFileError(reason or self._refused)
             if self._written_now and self._warns_of_leftovers:
                 self._warn_leftover_file()
             return value

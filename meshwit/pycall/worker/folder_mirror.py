@@ -81,7 +81,8 @@ class FolderMirror:
 
     def append_to(self, path: bytes) -> None:
         """Prepare a file for appending, which does not need its content."""
-        self._appended.add(path)
+        if path not in self.written:
+            self._appended.add(path)
         if path not in self._checked_at and path not in self._tails:
             self.need(path.rpartition(b"/")[0] or b".")
             self._workspace.update({path: PathEntry(EntryKind.ABSENT)})
@@ -133,7 +134,7 @@ class FolderMirror:
         """End the call. The files that it used stay for the next one."""
         self._check_closed()
         seen = self._workspace.entries()
-        changes, missed = self._workspace.collect(ContentPacker(self._store), list(self._appended))
+        changes, missed = self._workspace.collect(ContentPacker(self._store), list(self._appended), self.written)
         unused = [
             path for path, each in seen.items() if path not in self._checked_at and each.kind is not EntryKind.OMITTED
         ]
