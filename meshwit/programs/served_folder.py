@@ -111,7 +111,11 @@ class ServedFolder:
             raise NotPortableError(f"uses {needs.outside or 'a pattern'}, which is not a relative path in the folder")
         snapshot = FolderSnapshot(self._folder, None, with_small_files=bool(query.command))
         patterns = [*map(os.fsdecode, query.patterns), *needs.patterns]
-        entries = dict(snapshot.view([*named, *needs.paths], patterns).entries)
+        view = snapshot.view([*named, *needs.paths], patterns)
+        names_inputs = view.layers[1:] or any(each.kind is EntryKind.FILE for each in view.files.values())
+        if snapshot.unlisted and not (query.is_bulk or names_inputs):  # a missed file would go unnoticed
+            raise NotPortableError("would see only a part of this large folder")
+        entries = dict(view.entries)
         entries |= snapshot.entries([*paths, *needs.append_only], listed)
         limit = LAYER_BYTES_MAX if query.is_bulk else LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
         if len(entries) > LISTED_FILES_MAX or sum(each.size for each in entries.values()) > limit:

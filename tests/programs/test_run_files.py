@@ -13,6 +13,7 @@ from meshwit.peer.blobs.store import BlobStore
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
 from meshwit.programs.execution import RunHost, execute
 from meshwit.programs.messages import EntryKind, PathEntry, RunReply, StoredContent, pack
+from meshwit.programs.served_folder import Describe, ServedFolder
 from meshwit.programs.templates import Inputs, Template
 from tests.programs.hosts import Shell
 
@@ -52,6 +53,9 @@ def test_many_inputs_do_not_displace_a_script(runs):
     runs.shell("seq -f %g.txt 2500 | xargs touch; echo found > z.conf")
     assert runs.output("cat $(echo Z.CONF | tr A-Z a-z) 2500.txt && find -type f | wc -l").split() == ["found", "2"]
     assert runs.folder.unlisted == 1500
+    served = ServedFolder(runs.shell.folder, runs.store, {})
+    assert "only a part" in served.answer(Describe(command=b"ls")).refusal
+    assert b"999.txt" in served.answer(Describe(command=b"cat 999.txt")).entries
 
 
 def test_a_file_that_was_not_sent_is_reported_and_never_lost(runs):
