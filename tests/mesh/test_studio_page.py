@@ -82,7 +82,7 @@ def test_a_guest_uploads_a_scene_and_downloads_its_frames(studio, tmp_path):
     assert device.get("jobs")[0]["owner"] == "visitor"
 
 
-def test_a_guest_sees_nothing_of_other_jobs_and_files(studio):
+def test_attack_a_guest_sees_nothing_of_other_jobs_and_files(studio):
     *_, guest, other = studio
 
     def fetch(route, body=None, method=""):

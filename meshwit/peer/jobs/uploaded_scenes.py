@@ -18,7 +18,7 @@ from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
 from meshwit.model.number_ranges import numbers_in
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.api import JobsApi, PeerError, Submission
-from meshwit.peer.control.browser.uploads import Uploads, upload_folder, uploaded_files
+from meshwit.peer.control.browser.uploads import BrowserUploads, upload_folder, uploaded_files
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.json_routes import post_route
 from meshwit.plugins.blender.frame_lists import frame_labels
@@ -56,7 +56,7 @@ class UploadedScene(msgspec.Struct, frozen=True):
 def upload_routes(jobs: JobsApi, store: BlobSource) -> list[BaseRoute]:
     """The routes for uploading files and rendering them."""
     return [
-        Route("/v1/uploads/{upload}", Uploads().receive, methods=["PUT"]),
+        Route("/v1/uploads/{upload}", BrowserUploads().receive, methods=["PUT"]),
         post_route("render", UploadedScene, render_upload, lambda asked: render_upload(jobs, store, asked)),
     ]
 

@@ -48,7 +48,7 @@ def uploaded_files(folder: Path) -> dict[str, Path]:
     return files
 
 
-class Uploads:
+class BrowserUploads:
     """Receives one file per person at a time."""
 
     def __init__(self) -> None:
