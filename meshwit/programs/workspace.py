@@ -194,7 +194,7 @@ class Workspace:
         file, placed = self.folder / os.fsdecode(path), self._placed.get(path)
         if status is None:
             return PathEntry(EntryKind.ABSENT)
-        mode = status.st_mode & 0o777
+        mode = status.st_mode & SYSTEM.permission_mask
         if stat.S_ISDIR(status.st_mode):
             return PathEntry(EntryKind.FOLDER, mode=mode)
         if stat.S_ISLNK(status.st_mode):

@@ -74,6 +74,8 @@ class OperatingSystem(ABC):
     opencl_library = ""
     venv_python = "bin/python"
     """The interpreter within a virtual environment."""
+    permission_mask = 0o777
+    """The bits of `st_mode` that a file keeps on another device."""
     own_group_options: Mapping[str, Any] = {"start_new_session": True}
     """`Popen` arguments for a child that leads a process group and has no terminal; ignored on Windows."""
     posix_shells: tuple[str, ...] = ("sh",)

@@ -43,6 +43,7 @@ class Windows(OperatingSystem):
     name, title = "windows", "Windows"
     opencl_library = "OpenCL.dll"
     venv_python = "Scripts/python.exe"
+    permission_mask = 0o755  # Python reports every writable file as writable by all
 
     def version(self) -> str:
         # Since Python 3.12, platform.version() queries WMI, which is slow.

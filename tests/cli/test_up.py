@@ -136,7 +136,7 @@ def test_a_background_process_gets_the_same_options_but_for_the_token(cli):
         ("--slots", "0"),
         ("--slots", "-1"),
         ("--slots", "10001"),
-        ("--when", "never"),
+        ("--when", "sometimes"),
         ("--peer", "a b"),
         ("--port", "99999"),
         ("--port", "-1"),
