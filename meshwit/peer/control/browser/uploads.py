@@ -64,7 +64,7 @@ class BrowserUploads:
             if size < 0 or "transfer-encoding" in request.headers:
                 return error_response(411, "an upload needs a Content-Length")
             async with self._turns.setdefault(folder.parent, asyncio.Lock()):
-                await self._reserve(
+                used = await self._check_room(
                     folder, max(size, FILE_BYTES_MIN) + FILE_BYTES_MIN * sum(not each.exists() for each in file.parents)
                 )
                 file.parent.mkdir(parents=True, exist_ok=True)
@@ -72,15 +72,17 @@ class BrowserUploads:
                     chunks = request.stream()
                     while chunk := await asyncio.wait_for(anext(chunks, b""), STALL_S):
                         await asyncio.to_thread(target.write, chunk)
+                self._used[folder.parent] = folder, used
         except PeerError as error:
             return error_response(409, error.message, error.hint)
         except (OSError, ValueError, ClientDisconnect) as error:
             return error_response(409, f"the file was not stored: {getattr(error, 'strerror', None) or error}")
         return Response(b"null", media_type="application/json")
 
-    async def _reserve(self, folder: Path, size: int) -> None:
-        latest, used = self._used.get(folder.parent, (None, 0))
-        if latest != folder:
+    async def _check_room(self, folder: Path, size: int) -> int:
+        """Return the person's total with `size` added. Unless the caller stores it, the next call measures again."""
+        latest, used = self._used.pop(folder.parent, (None, 0))
+        if latest != folder or used + size > PERSON_BYTES_MAX:
             used = await asyncio.to_thread(_tidy_and_measure, folder.parent)
         if used + size > PERSON_BYTES_MAX:
             raise PeerError(
@@ -88,7 +90,7 @@ class BrowserUploads:
             )
         if shutil.disk_usage(folder.parent).free < size + SPARE_BYTES:
             raise PeerError("the disk of this device has no room for the upload")
-        self._used[folder.parent] = folder, used + size
+        return used + size
 
 
 def _tidy_and_measure(person: Path) -> int:
