@@ -20,7 +20,7 @@ from meshwit.peer.trust.certificates import Chain, decode_chain, expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import read_expulsion
 from meshwit.peer.trust.profile_marks import LAST_ADMIN_FILE
-from meshwit.peer.trust.role_table import SLOTS_MAX, WEIGHT_MAX, WEIGHT_MIN, RoleChange
+from meshwit.peer.trust.role_table import SLOTS_MAX, WEIGHT_MAX, WEIGHT_MIN, RoleChange, valid_until
 
 
 class PeopleService:
@@ -50,7 +50,9 @@ class PeopleService:
         keeper.may_expel = self._may_expel
         if policy.devices.get(self._me) != DeviceRecord(keeper.chain):
             with contextlib.suppress(ValueError):  # no room: others then treat this device like an older release
-                bulletin.board.publish(DEVICE, DeviceRecord(keeper.chain), time.time())
+                bulletin.board.publish(
+                    DEVICE, DeviceRecord(keeper.chain), time.time(), valid_until(keeper.membership.chain)
+                )
 
     @property
     def role(self) -> MeshRole:
@@ -192,7 +194,8 @@ class PeopleService:
     def _members(self) -> dict[PeerId, Chain]:
         expelled, online = self._keeper.membership.expelled, self._online()
         left = {each for each, record in self._policy.devices.items() if record.has_left and each not in online}
-        chains = self._policy.chains.items()
+        chains, now = self._policy.chains.items(), time.time()
+        left |= {each for each, chain in chains if 0 < valid_until(chain) < now and each not in online}
         return {each: chain for each, chain in chains if each not in left and expelled_in(chain, expelled) is None}
 
     def _managers(self) -> list[PeerId]:

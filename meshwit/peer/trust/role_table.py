@@ -62,6 +62,11 @@ def expiry_for(role: MeshRole) -> int:
     return 0 if role is MeshRole.TRUSTED else _NEVER + role
 
 
+def valid_until(chain: Chain) -> int:
+    """When a temporary membership ends; 0 for a permanent one."""
+    return min((each.expires_at for each in chain if 0 < each.expires_at < _NEVER), default=0)
+
+
 def _certified(certificate: Certificate) -> MeshRole:
     if certificate.kind is CertificateKind.SAME_DEVICE:
         return MeshRole.ADMIN

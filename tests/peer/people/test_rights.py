@@ -13,6 +13,7 @@ from meshwit.peer.control.options import UpError
 from meshwit.peer.control.views import PersonChange
 from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.protocol.replication import LeaderNotice, Term
+from meshwit.peer.trust.certificates import issue
 from tests.peer.people.studio import OPTIONS, SLEEPS, roles_at, second_device, studio, submit, view_when
 
 
@@ -173,5 +174,18 @@ def test_attack_a_viewer_submits_a_job(in_lab):
         for job in (running, await submit(lap, text=elsewhere)):
             outcome = await job.outcome()
             assert outcome.state is JobState.FAILED and "a viewer may not submit" in outcome.error.message
+
+    in_lab(test)
+
+
+def test_a_person_who_has_run_many_cluster_nodes_can_be_removed(in_lab):
+    async def test(lab):
+        den, lap = await studio(lab, lap="member")
+        keeper = lap.peer.parts.keeper
+        for number in range(700):
+            expired = issue(keeper.signer, keeper.mesh, number.to_bytes(32), f"node-{number}", 1, 2)
+            den.peer.parts.policy.meet(expired.id, (*keeper.membership.chain, expired))
+        await den.peer.parts.people.remove("LAP")
+        assert "expelled" in str(await lap.ended())
 
     in_lab(test)
