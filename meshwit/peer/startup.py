@@ -166,7 +166,9 @@ async def running_parts(
             JobEngine(installed(), settings, profile.key.id, own.profile.name, parts)
         )
         monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
-        scheduled = ScheduledJobs(engine, parts.bulletin, parts.policy, parts.online, event_feed.tell)
+        scheduled = ScheduledJobs(
+            engine, parts.bulletin, parts.policy, parts.online, parts.roster.stores_jobs, event_feed.tell
+        )
         jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
         jobs.listen(links)
         # Nothing else is awaited until midway through `parts.start`. Members that keep a link to this peer dial it

@@ -104,9 +104,8 @@ class JobPeers:
             member = self._roster.member(peer)
             if (
                 member is not None
-                and member.when != "never"
                 and member.meshwit
-                and profile.ENDS_AT not in member.capabilities
+                and self._roster.stores_jobs(peer)
                 and self._services.policy.may_stand_by(peer)
             ):
                 known = self._roster.known_peer(peer)

@@ -67,6 +67,11 @@ class Roster:
         records = self._records.get(peer)
         return records.member if records else None
 
+    def stores_jobs(self, peer: PeerId) -> bool:
+        """True if a peer stores other devices' jobs: it takes work, and is not temporary."""
+        member = self.member(peer)
+        return member is not None and member.when != "never" and profile.ENDS_AT not in member.capabilities
+
     def load(self, peer: PeerId) -> LoadProfile | None:
         """The `load` record of a peer."""
         records = self._records.get(peer)

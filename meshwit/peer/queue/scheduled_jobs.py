@@ -48,6 +48,7 @@ class ScheduledJobs:
 
     Args:
         online: returns the devices that are alive, including this one.
+        stores_jobs: see `Timetable`.
         report: shows a mesh event: kind and message.
     """
 
@@ -57,10 +58,11 @@ class ScheduledJobs:
         bulletin: BulletinService,
         policy: MeshPolicy,
         online: Callable[[], set[PeerId]],
+        stores_jobs: Callable[[PeerId], bool],
         report: Callable[[str, str], None],
     ) -> None:
         assert engine.replicated is not None
-        self.timetable = Timetable(bulletin.board, policy)
+        self.timetable = Timetable(bulletin.board, policy, stores_jobs)
         self._environments: dict[str, CallerEnvironment] = {}
         self._engine = engine
         self._replicated = engine.replicated
@@ -108,9 +110,7 @@ class ScheduledJobs:
             others = {device: state for device, state in self.timetable.keepers(name).items() if device != me}
             if ready := [policy.name_of(device) for device, state in others.items() if state.is_ready]:
                 return f"it is stored on {', '.join(ready)} too, so this device may be off"
-            able = [
-                each for each in self._online() - {me, *others} if each in policy.devices and policy.may_stand_by(each)
-            ]
+            able = any(map(self.timetable.can_keep, self._online() - {me, *others}))
             if not able or self.timetable.plans[name].keepers == 1:
                 return "no other device stores it: it starts only while this device is on"
             if time.monotonic() > deadline:

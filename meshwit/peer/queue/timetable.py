@@ -12,7 +12,7 @@ job id, and merge like any job with two leaders.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Set
+from collections.abc import Callable, Set
 from hashlib import sha256
 from typing import Annotated, Final, NamedTuple, TypeAlias
 
@@ -109,18 +109,21 @@ def derived_id(*parts: object) -> str:
 
 
 class Timetable:
-    """One peer's part in running plans.
+    """One peer's part in running plans. `stores_jobs` is true for devices that accept other devices' jobs.
 
     Attributes:
         plans: all known plans by id; a plan that runs once gives its id to the job.
         pending: the ids of those that may have runs left.
     """
 
-    def __init__(self, board: Board, policy: MeshPolicy) -> None:
+    def __init__(
+        self, board: Board, policy: MeshPolicy, stores_jobs: Callable[[PeerId], bool] = lambda _: True
+    ) -> None:
         self.plans: dict[str, JobPlan] = {}
         self.pending: dict[str, None] = {}
         self._board = board
         self._policy = policy
+        self._stores_jobs = stores_jobs
         self._me = board.me
         self._held: set[str] = set()
         self._busy: set[str] = set()
@@ -138,6 +141,10 @@ class Timetable:
         """The state of each device that holds a plan or has tried to."""
         states, ticket = self._board.read(f"keep:{plan}", KeeperState), self.plans[plan].ticket
         return {by: each for by, each in states.items() if self._policy.may_stand_by(by, ticket)}
+
+    def can_keep(self, device: PeerId) -> bool:
+        """True if a device can become a keeper of another device's plan."""
+        return device in self._policy.devices and self._policy.may_stand_by(device) and self._stores_jobs(device)
 
     def progress(self, plan: str) -> PlanProgress:
         """How far a plan has come."""
@@ -258,9 +265,7 @@ class Timetable:
         missing = self.plans[name].keepers - ready
         if not ready or missing <= 0:
             return False
-        able = [
-            each for each in online - keepers.keys() if each in self._policy.devices and self._policy.may_stand_by(each)
-        ]
+        able = filter(self.can_keep, online - keepers.keys())
         return self._me in sorted(able, key=lambda each: self._preference(name, each))[:missing]
 
     def _publish(self, name: str, state: KeeperState, now: float) -> None:

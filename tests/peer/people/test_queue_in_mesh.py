@@ -16,7 +16,7 @@ from meshwit.peer.control.job_control import cancel_job, resume_job
 from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
 from meshwit.peer.replication.safety import Safety
 from meshwit.plugins.discovery import installed
-from tests.peer.people.studio import SLEEPS, second_device, studio, submit, submit_with, view_when
+from tests.peer.people.studio import OPTIONS, SLEEPS, second_device, studio, submit, submit_with, view_when
 
 CLOCKS = """
 Job:Sleeps(Int:count, Double:seconds)
@@ -200,5 +200,17 @@ def test_a_run_that_two_keepers_start_becomes_one_job(in_lab):
             await view_when(device, spec.id, lambda view: view.state == "completed")
             assert (await outcome_of(device, spec.id)).variables["slept"] == [None] * 30
         assert len({each.peer.parts.jobs.known_jobs.leader(spec.id) for each in devices}) == 1
+
+    in_lab(test)
+
+
+def test_a_device_that_takes_no_work_stores_no_scheduled_job(in_lab):
+    async def test(lab):
+        (den,) = await studio(lab)
+        token, parts = (await den.peer.invite("token", 1.0)).text, den.peer.parts
+        for name, when, notice in (("hub", "never", "no other device stores it"), ("lap", "always", "on lap too")):
+            peer = (await lab.device(name).up(invite=token, when=when, **OPTIONS)).id
+            await lab.until(lambda peer=peer: peer in parts.policy.devices and parts.roster.member(peer), "it is known")
+            assert notice in (await submit_with(den, at=later(3600))).notice
 
     in_lab(test)
