@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from cli_process import environment
 
+from meshwit.cli.command_line import JOB_OPTIONS
 from meshwit.cli.parameters import OPTIONS
 
 SUM = """
@@ -131,7 +132,7 @@ def test_an_option_that_may_be_meant_for_a_parameter_is_told(cli, script):
     assert "--param.out  String" in described
     assert {
         each.replace("-", "_") for each in re.findall(r"^  --([a-z-]+)", described.split("Parameters")[0], re.M)
-    } == {*OPTIONS}
+    } == {*OPTIONS, *JOB_OPTIONS}
 
 
 def test_another_job_of_the_file(cli, script):

@@ -796,7 +796,7 @@ def test_attack_expelled_between_proof_and_link(loopback):
 
 
 def test_attack_an_expelled_peer_expels_in_return(loopback):
-    """The record of the senior stands, in whatever order they come."""
+    """It lost the right with its expulsion, whatever date the record has."""
 
     async def attack(ada: Runs) -> None:
         async with joined(loopback, "bob", ada) as bob:
@@ -806,7 +806,7 @@ def test_attack_an_expelled_peer_expels_in_return(loopback):
             await ada.peer.expel("bob")
         async with linked(Attacker.member(ada), ada) as wire:
             wire.say(Channel.MEMBERSHIP, msgspec.msgpack.encode(Standing(expulsions=(record,))))
-            await until(lambda: record in ada.membership.expulsions, "it was read")
+            await until(lambda: record in ada.parts.keeper._refused, "it was refused")
             assert not ada.over and ada.id not in ada.membership.expelled
 
     attacked(loopback, attack)

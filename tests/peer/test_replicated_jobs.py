@@ -431,8 +431,8 @@ def test_a_completed_job_that_is_resumed_computes_skipped_items_and_what_follows
         job = Watched(engine, SKIPS, str(notes), str(first), str(second))
         assert (await job.ends()).variables == {"ys": [100, None, 144, None], "zs": [100, None, 144], "sum": 1}
         await until(lambda: not kept.replication._recorder.logs, "all of it is stored")
-        with pytest.raises(PeerError, match="no item was skipped"):
-            await kept.resume(job.job.id, None, {0, 2})
+        with pytest.raises(PeerError, match="no finished item 4"):
+            await kept.resume(job.job.id, None, {0, 4})
         return job.job.id
 
     async def resumes(engine: JobEngine, kept: ReplicatedJobs) -> list[int | None]:

@@ -45,9 +45,7 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
         return (uncopied(self.header), found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 
 
-FailureKind: TypeAlias = Literal[
-    "raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable", "environment"
-]
+FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
 
 
 CUT_OFF: Final = "ForeignFileError"
@@ -60,13 +58,14 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         kind: ``raised`` by the activity; item or value ``unencodable``; step ``unloadable``; ``killed``: the worker
             process died of it, as often as its step allows; beyond its ``timeout`` or ``memory`` limit; ``unstartable``
-            worker processes; to be repeated in another ``environment``, only for steps with a `CallerPython`.
+            worker processes.
         type: qualified name of the exception; empty without one.
         message: a human-readable message.
         traceback: last lines, frames of the activity only; may be empty.
         pickled: see `PickledError`.
         span, called_in: the place in a job of the script that the task ran, see `lang.control.Failure`.
         modules: see `PackageWatch.culprits`.
+        awaits_environment: the device builds another environment, in which the item is to be repeated.
     """
 
     kind: FailureKind
@@ -77,6 +76,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     span: tuple[int, int] = (0, 0)
     called_in: tuple[int, ...] = ()
     modules: tuple[str, ...] = ()
+    awaits_environment: bool = False
 
 
 class UnfitWorkerError(Exception):

@@ -264,7 +264,8 @@ class JobRequests:
                 leader_service.workers.values(), activities, leader_service.owners, sends_files=sends_files
             )
             lines += plan_lines(program.line_of(span), activities, shares, left_out)
-        last = last_run(self.known_jobs.views(job), asked.filename, job)
+        visible = [each for each in self.known_jobs.views(job) if asked.guest in ("", each.guest)]
+        last = last_run(visible, asked.filename, job)
         free = shutil.disk_usage(self.engine.blobs.folder).free
         stored = 0 if last is None else await asyncio.to_thread(self._stored_bytes, last.id)
         expected = expected_line(last, stored, free)

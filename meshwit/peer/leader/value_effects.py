@@ -222,7 +222,7 @@ def _fault_of(report: TaskResults, number: int) -> TaskFault:
     message = exception_message(failure.type, failure.message)
     output = "".join(split_streams(report.outputs.get(number, "")))[-2000:]
     return TaskFault(
-        failure.kind,
+        "environment" if failure.awaits_environment else failure.kind,
         message,
         failure.traceback,
         output,

@@ -59,16 +59,22 @@ class QueuedJobs(JobRequests):
 
     async def submit(self, asked: Submission, on_event: Callable[[JobEvent], None]) -> JobRun:
         """Start or schedule a job, within the limits of a guest. Raises PeerError."""
-        if not asked.guest and self._policy.role_of(self.engine.me) is not MeshRole.GUEST:
+        if not self._is_guest(asked.guest):
             return await super().submit(asked, on_event)
         if asked.queue.every:
             raise PeerError(MeshRole.GUEST.refusal(Right.REPEAT))
-        owner = self._policy.owner_of(JobTicket(self.engine.me, guest=asked.guest)).id
         async with self._guest_turn:
-            own = [job for job in await self.jobs() if job.owner_id == owner and asked.guest in ("", job.guest)]
-            if sum(job.state in UNFINISHED and not job.interactive for job in own) >= GUEST_JOBS_MAX:
-                raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs", "wait for one, or cancel it")
+            await self._check_guest_limit(asked.guest)
             return await super().submit(asked, on_event)
+
+    def _is_guest(self, guest: str) -> bool:
+        return bool(guest) or self._policy.role_of(self.engine.me) is MeshRole.GUEST
+
+    async def _check_guest_limit(self, guest: str, resumed: str = "") -> None:
+        owner = self._policy.owner_of(JobTicket(self.engine.me, guest=guest)).id
+        own = [job for job in await self.jobs() if job.owner_id == owner and guest in ("", job.guest)]
+        if sum(job.state in UNFINISHED and not job.interactive and job.id != resumed for job in own) >= GUEST_JOBS_MAX:
+            raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs", "wait for one, or cancel it")
 
     async def _schedule(
         self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None], outline: JobOutline | None
@@ -226,7 +232,12 @@ class QueuedJobs(JobRequests):
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """As `JobRequests.resume`; a scheduled job starts now."""
-        if not self.scheduled.is_waiting(job) or self.known_jobs.ticket(job) is not None:
+        ticket = self.known_jobs.ticket(job)
+        if ticket is not None and self._is_guest(ticket.guest):
+            async with self._guest_turn:
+                await self._check_guest_limit(ticket.guest, job)
+                return await super().resume(job, again, items)
+        if not self.scheduled.is_waiting(job) or ticket is not None:
             return await super().resume(job, again, items)
         plan = self.scheduled.timetable.plans[job]
         if plan.times.weekdays:

@@ -121,7 +121,9 @@ class StepEnvironments:
         if not (step.wanted <= step.tried or step.hosted.awaits_environment):
             self._suspend(step)
             self._announce(step.hosted, "")  # before the leader hears of the failures
-        return failures | {item: msgspec.structs.replace(each, kind="environment") for item, each in curable.items()}
+        return failures | {
+            item: msgspec.structs.replace(each, awaits_environment=True) for item, each in curable.items()
+        }
 
     def _suspend(self, step: _Step) -> None:
         step.hosted.awaits_environment = True

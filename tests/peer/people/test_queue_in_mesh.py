@@ -67,12 +67,16 @@ def test_limits_of_guests_and_rights_to_scheduled_jobs(in_lab):
     async def test(lab):
         den, lap, pad = await studio(lab, lap="member", pad="guest")
         tomorrow = JobOptions(at=later(86_400))
+        ended = await submit(den, 0, guest="Visitor", standbys=0)
+        await view_when(den, ended.id, lambda view: view.state == "completed")
         for device, guest in ((pad, ""), (den, "Visitor")):
             jobs = [(await submit(device, queue=tomorrow, guest=guest, standbys=0)).id for _ in range(3)]
             with pytest.raises(PeerError, match="a guest may have 3 unfinished jobs"):
                 await submit(device, guest=guest)
             with pytest.raises(PeerError, match="a guest may not schedule repeating jobs"):
                 await submit_with(device, guest=guest, every="day")
+        with pytest.raises(PeerError, match="a guest may have 3 unfinished jobs"):
+            await den.peer.parts.jobs.resume(ended.id, None)
         view = await view_when(lap, jobs[0])
         assert (view.state, view.owner, view.may_steer) == ("scheduled", "Visitor", False)
         assert {each.owner for each in await pad.peer.parts.jobs.jobs()} == {"PAD"}
