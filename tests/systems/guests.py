@@ -145,7 +145,11 @@ class WindowsGuest(Guest):
 
     @property
     def environment(self) -> dict[str, str]:
-        return super().environment | {"WINEPREFIX": str(self._prefix), "XDG_CACHE_HOME": ""}
+        return super().environment | {
+            "WINEPATH": self.path(self._built / "base"),
+            "WINEPREFIX": str(self._prefix),
+            "XDG_CACHE_HOME": "",
+        }
 
     def boot(self) -> None:
         quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)

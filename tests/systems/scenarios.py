@@ -162,6 +162,35 @@ with meshwit.Executor() as executor:
 
 
 @from_each_side
+def test_functions_and_programs_use_the_callers_files(pair, order):
+    caller, receiver = pair[::order]
+    (data := caller.folder / "work" / "data").mkdir(parents=True)
+    (data / "a b.txt").write_text("input")
+    (data.parent / "tag.py").write_text("""
+import os, sys, pathlib
+pathlib.Path(sys.argv[2]).write_text(pathlib.Path(sys.argv[1]).read_text() + os.sep)
+""")
+    caller.execute("""
+import os, subprocess, sys, meshwit
+from pathlib import Path
+
+def tag():
+    Path("data/function.out").write_text(Path("data/a b.txt").read_text() + os.sep)
+    return "python" if os.name == "nt" else "python3"
+
+os.chdir("work")
+with meshwit.Executor(requires="not home") as executor:
+    python = executor.submit(tag).result()
+words = ["--requires", "not home", python, "tag.py", "{}", "{.}.out", ":::", "data/a b.txt"]
+subprocess.run([sys.executable, "-m", "meshwit", "each", *words], check=True)
+""")
+    expected = "input\\" if receiver.capabilities["os"] == "windows" else "input/"
+    for file in (data / "function.out", data / "a b.out"):
+        assert file.read_text() == expected
+        assert not file.stat().st_mode & 0o002
+
+
+@from_each_side
 def test_a_job_runs_on_both(pair, order, tmp_path):
     leader, other = pair[::order]
     finish(start_gated_job(leader, other, tmp_path), tmp_path, leader)
