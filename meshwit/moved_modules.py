@@ -9,8 +9,13 @@ from __future__ import annotations
 
 import importlib
 import sys
-from importlib.machinery import ModuleSpec
 from types import FunctionType, ModuleType
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+else:
+    ModuleSpec = type(__spec__)  # that module imports `warnings`, and `meshwit-cc` starts once per file
 
 MOVED = {
     "meshwit.peer.exec.foreign_files": "meshwit.pycall.worker.file_guard",

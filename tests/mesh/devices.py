@@ -72,7 +72,6 @@ class Device:
             "PYTHONPATH": str(ROOT),
             "PYTHONUNBUFFERED": "1",
             **self.variables,
-            **self.variables,
         }
 
     def up(self, *options: str, typed: bool = False) -> None:

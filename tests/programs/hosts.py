@@ -10,6 +10,8 @@ from pathlib import Path
 
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
 
+PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+
 
 @contextlib.contextmanager
 def own_devices(count, folder, *options, prepare=lambda made: None):
@@ -18,6 +20,7 @@ def own_devices(count, folder, *options, prepare=lambda made: None):
     with devices(count, folder) as (_, made):
         for each in made[1:]:
             each.hidden = folder / "work"
+            each.variables["PATH"] = PATH
         prepare(made)
         open_mesh(made, *options)
         for each in made[1:]:
@@ -38,7 +41,7 @@ class Shell:
         beside = self.folder.parent
         alone = {"MESHWIT_HOME": f"{beside}/home", "XDG_CACHE_HOME": f"{beside}/cache", "PYTHONPATH": str(ROOT)}
         environment = self._device.environment if self._device else os.environ | alone
-        environment |= {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", "LC_ALL": "C"}
+        environment |= {"PATH": PATH, "LC_ALL": "C"}
         arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
         popen = self._device.host.popen if self._device else subprocess.Popen
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}

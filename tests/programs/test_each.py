@@ -24,7 +24,7 @@ def needs(program):
 
 
 def rows(shell):
-    return list(csv.DictReader(shell.files()["results.csv"].decode().splitlines()))
+    return list(csv.DictReader(shell.files()["results.csv"].decode("utf-8-sig").splitlines()))
 
 
 def sleeping(seconds):
