@@ -134,7 +134,7 @@ class WorkerEnvironment(Codec):
             if self.foreign_files is None:
                 workspace = workspaces.Workspace(self.context.cache, self._blobs, ABOVE)
                 os.chdir(workspace.folder)
-                needed, files = [self._blobs.folder, self._scratch], file_accesses.FileAccesses(workspace, self._blobs)
+                needed, files = [*self._stores, self._scratch], file_accesses.FileAccesses(workspace, self._blobs)
                 self.foreign_files = ForeignFiles(workspace.folder, needed, self._scratch / MODULES, files)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
         if path != self._path:
