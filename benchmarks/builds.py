@@ -10,7 +10,7 @@ import os
 import shutil
 from functools import partial
 
-from benchmarks.programs import DELAY, emulated_hosts
+from benchmarks.programs import SLEEP, emulated_hosts
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, report
 
 SPEEDS = (850, 340, 200)
@@ -24,9 +24,7 @@ def builds(options: argparse.Namespace) -> list[Verdict]:
     with emulated_hosts(SPEEDS, COMPILE_S) as (made, shell):
         shell.folder.parent.chmod(0o755)
         slow = shell.folder.parent / "slow-gcc"
-        slow.write_text(
-            f'#!/bin/sh\ncase " $* " in *" -c "*) sleep ${DELAY} & ;; esac\n{shutil.which("gcc")} "$@" && wait\n'
-        )
+        slow.write_text(f'#!/bin/sh\ncase " $* " in *" -c "*) {SLEEP} ;; esac\n{shutil.which("gcc")} "$@" && wait\n')
         slow.chmod(0o755)
         for number in range(FILES):
             (shell.folder / f"{number}.c").write_text(SOURCE % number)
@@ -35,7 +33,7 @@ def builds(options: argparse.Namespace) -> list[Verdict]:
         for each in made[1:]:
             server = f"distccd --daemon --no-detach --user nobody --nice 0 -j 1 --allow {made[0].host.address}"
             each.host.popen(server.split(), env=each.variables | {"DISTCC_CMDLIST": os.fspath(allowed)})
-        distcc = f"export DISTCC_FALLBACK=0 DISTCC_DIR={made[0].folder} DISTCC_HOSTS="
+        distcc = f"export DISTCC_FALLBACK=0 DISTCC_NO_REWRITE_CROSS=1 DISTCC_DIR={made[0].folder} DISTCC_HOSTS="
         hosts = " ".join(["localhost/1", *(f"{each.host.address}/1" for each in made[1:])])
         lines = {"meshwit": f"make -B -j20 CC='meshwit-cc {slow}'"}
         lines |= {f"distcc -j{jobs}": f"{distcc}'{hosts}'; make -B -j{jobs} CC='distcc {slow}'" for jobs in (3, 20)}

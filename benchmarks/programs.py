@@ -22,7 +22,8 @@ from tests.programs.hosts import Shell, own_devices
 
 SPEEDS = (850, 620, 340, 200)
 RUNS, RUN_S, FILE_BYTES = 200, 0.5, 100_000
-DELAY = "MESHWIT_EMULATED_S"
+SLEEP = 'link=$(ip -o link show lo); sleep "${link##* }" &'
+"""A host's time is the alias of its loopback. A variable would not do, because runs get those of the caller."""
 
 
 @contextlib.contextmanager
@@ -31,7 +32,8 @@ def emulated_hosts(speeds, seconds):
 
     def set_speeds(made):
         for device, speed in zip(made, speeds, strict=True):
-            device.variables[DELAY] = f"{seconds * statistics.mean(speeds) / speed:.4f}"
+            command = f"ip link set lo alias {seconds * statistics.mean(speeds) / speed:.4f}"
+            assert device.host.popen(command.split()).wait() == 0
 
     with (
         tempfile.TemporaryDirectory() as name,
@@ -56,7 +58,7 @@ def _serve_ssh(made, folder: Path) -> str:
     for device in made[1:]:
         (device.folder / "sshd").write_text(
             f"HostKey {folder}/key\nAuthorizedKeysFile {folder}/key.pub\nStrictModes no\nPidFile none\n"
-            f"SetEnv {DELAY}={device.variables[DELAY]} HOME={device.folder}\n"
+            f"SetEnv HOME={device.folder}\n"
         )
         script = f'mount -t tmpfs none {folder}/work && mount -t tmpfs none /run && mkdir /run/sshd && exec "$@"'
         server = [shutil.which("sshd"), "-D", "-f", str(device.folder / "sshd")]
@@ -71,7 +73,7 @@ def _serve_ssh(made, folder: Path) -> str:
 def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
     with emulated_hosts(SPEEDS, RUN_S) as (made, shell):
         program = shell.folder.parent / "work.sh"
-        program.write_text(f'sleep ${DELAY} &\ncp "$1" "$2"\nwait\n')
+        program.write_text(f'{SLEEP}\ncp "$1" "$2"\nwait\n')
         shutil.copy(program, shell.folder)
         hosts = ",".join(["1/:", *(f"1/{each.host.address}" for each in made[1:])])
         ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
@@ -90,6 +92,7 @@ def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
         rows = measure(contestants, rounds=options.rounds, work=RUNS, unit="runs/s")
     report(f"{RUNS} runs on hosts of speeds {SPEEDS}", rows)
     of_ideal = row_of(rows, "meshwit")["median_s"] / (RUNS * RUN_S / len(SPEEDS))
+    assert of_ideal >= 1, "the speeds were not emulated"
     return [
         at_most("time over the ideal", 1.03, of_ideal, "x"),
         *at_least("against ssh", 1, rows, "meshwit", ["parallel"]),

@@ -106,7 +106,7 @@ class CallerFolder:
         for name in (*options.variables, *map(function_variable, options.variables)):
             variables |= {name: self._environment[name]} if name in self._environment else {}
         request = RunRequest(
-            os.fsencode(command), [each.blob for each in view.layers], view.files,
+            os.fsencode(command), [part for each in view.layers for part in each.parts], view.files,
             [os.fsencode(each) for each in needs.append_only], ContentPacker(self._store).data(stdin),
             {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}, self._umask,
             os.fsencode(self._folder) if in_place or self._local else b"", in_place, options.timeout_s, is_last_try,

@@ -147,13 +147,12 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
 class ContentPacker:
     """Collects the contents of one message: small ones inline, the others as blobs."""
 
-    def __init__(self, store: BlobSource) -> None:
-        self._store = store
-        self._room = INLINE_BYTES_MAX
+    def __init__(self, store: BlobSource, each_max: int = SMALL_BYTES_MAX, room: int = INLINE_BYTES_MAX) -> None:
+        self._store, self._each_max, self._room = store, each_max, room
 
     def reserve(self, size: int) -> bool:
         """True if content of this size goes inline."""
-        if size > min(SMALL_BYTES_MAX, self._room):
+        if size > min(self._each_max, self._room):
             return False
         self._room -= size
         return True

@@ -13,6 +13,7 @@ import os
 import posixpath
 import stat
 import threading
+import zlib
 from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -22,12 +23,15 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource, size_text
-from meshwit.programs.folder_listing import FolderListing, Listing, SmallFiles
+from meshwit.files.received_files import SMALL_BYTES_MAX
+from meshwit.programs.folder_listing import SMALL_FILE_BYTES, SMALL_TOTAL_BYTES, FolderListing, Listing, SmallFiles
 from meshwit.programs.messages import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
 from meshwit.programs.paths import link_destination, parents
 
 LAYER_FILES_MAX: Final = 20_000
 LAYER_BYTES_MAX: Final = 20 * 10**9
+LAYER_PARTS: Final = 8
+"""Larger files are grouped by extension, so that an edited script or new outputs do not resend the inputs."""
 SIBLINGS_MAX: Final = 32
 """`beam` also names `beam.inp` and `beam.msh`, unless there are more such files than this."""
 
@@ -39,7 +43,7 @@ class NotPortableError(Exception):
 class Layer(NamedTuple):
     """A stored set of entries, without their contents, and the blobs of its large files."""
 
-    blob: StoredContent
+    parts: list[StoredContent]
     entries: Entries
     contents: list[StoredContent]
 
@@ -58,7 +62,7 @@ class FolderView(NamedTuple):
     def contents(self) -> Iterator[Content | None]:
         """Everything that must reach the device."""
         for layer in self.layers:
-            yield layer.blob
+            yield from layer.parts
             yield from layer.contents
         yield from (each.content for each in self.files.values())
 
@@ -92,10 +96,9 @@ class FolderSnapshot:
         self._names = lru_cache(256)(self._list_names)
         small = self._listing.small_files() if with_small_files else SmallFiles({}, [], 0)
         self.unlisted = small.unlisted
-        entries, packer = (
-            dict.fromkeys(map(os.fsencode, small.omitted), PathEntry(EntryKind.OMITTED)),
-            self._packer(),
-        )
+        entries, packer = dict.fromkeys(map(os.fsencode, small.omitted), PathEntry(EntryKind.OMITTED)), self._packer()
+        if store is not None and not (local or earlier):  # every batch checks every blob, so few are faster
+            packer = ContentPacker(store, SMALL_FILE_BYTES, SMALL_TOTAL_BYTES)
         for path, status in small.sent.items():
             try:
                 entries[os.fsencode(path)] = self._entry(path, status, packer)
@@ -217,10 +220,16 @@ class FolderSnapshot:
 
     def _stored_layer(self, entries: Entries) -> Layer:
         if self._store is None:
-            return Layer(StoredContent("", 0), entries, [])
+            return Layer([], entries, [])
         contents = [each.content for each in entries.values() if isinstance(each.content, StoredContent)]
         versions = {path: msgspec.structs.replace(each, content=b"") for path, each in entries.items()}
-        return Layer(stored(self._store.put(msgspec.msgpack.encode(entries))), versions, contents)
+        parts: dict[int, Entries] = {}
+        for path, each in entries.items():
+            is_large = isinstance(each.content, bytes) and len(each.content) > SMALL_BYTES_MAX
+            part = zlib.crc32(posixpath.splitext(path)[1]) % LAYER_PARTS if is_large else -1
+            parts.setdefault(part, {})[path] = each
+        blobs = [stored(self._store.put(msgspec.msgpack.encode(each))) for each in parts.values()]
+        return Layer(blobs, versions, contents)
 
     def _entry(self, path: str, status: os.stat_result, packer: ContentPacker | None) -> PathEntry:
         mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
