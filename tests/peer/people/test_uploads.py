@@ -13,7 +13,7 @@ from meshwit.peer.control.browser import uploads
 def test_an_interrupted_upload_does_not_count_against_the_limit(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(uploads, "PERSON_BYTES_MAX", 5_000_000)
-    receiver, name, data = uploads.Uploads(), secrets.token_hex(16), bytes(3_000_000)
+    receiver, name, data = uploads.BrowserUploads(), secrets.token_hex(16), bytes(3_000_000)
 
     async def put(path: bytes, kind: str) -> bytes:
         async def receive():
