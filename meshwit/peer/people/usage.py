@@ -1,7 +1,7 @@
 """Record and add up who used which device for how long. Core.
 
 Only the device that ran a task counts it, in records that no other device and no later run of the peer rewrites. So
-totals are plain sums, whoever led the job and however the mesh was split.
+totals are plain sums, regardless of leaders and partitions.
 """
 
 from __future__ import annotations

@@ -65,7 +65,7 @@ INVITE_TRIES_S: Final = 60.0
 PUNCH_TURN_S: Final = 15.0
 """Time for punching before the token's addresses are tried again."""
 ANSWER_S: Final = 3.5
-"""Time for any of its addresses to accept a connection, before the user is told about NAT."""
+"""Time for any of its addresses to accept a connection, before NAT is reported."""
 WHOSE_S: Final = 60.0
 """Timeout of the ownership prompt. Without an answer, the device starts unowned."""
 ASK_AGAIN_S: Final = 2.0
