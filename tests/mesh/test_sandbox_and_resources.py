@@ -125,12 +125,12 @@ def send(**fields):
 def swap_files():
     shell('cd "$HOME/.." && echo swapped && ln -sf {secret} printed && : > page')
     os._exit(1)
-lies = [dict(blobs=[("a" * 64, 1)]), dict(outputs={{5: ""}}), dict(values=[b"", [["pool-1.seg", 0, 1]]])]
-show([there.submit(send, **each).exception() for each in lies], there.submit(swap_files).exception(),
+forged = [dict(blobs=[("a" * 64, 1)]), dict(outputs={{5: ""}}), dict(values=[b"", [["pool-1.seg", 0, 1]]])]
+show([there.submit(send, **each).exception() for each in forged], there.submit(swap_files).exception(),
      there.submit(lambda: 1).result())
 """
-    lies, swapped, afterwards = shown(start(pair[0], text))
-    assert all("invalid result" in each for each in lies), lies
+    forged, swapped, afterwards = shown(start(pair[0], text))
+    assert all("invalid result" in each for each in forged), forged
     assert "swapped" in swapped and secret.read_text() not in swapped
     assert afterwards == 1
 

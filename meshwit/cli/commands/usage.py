@@ -48,8 +48,8 @@ def usage(
         writer = csv.writer(sys.stdout, lineterminator="\n")
         writer.writerow([*labels, *HOURS])
         for row in rows:
-            texts = [_as_text(getattr(row, name)) for name in labels]
-            writer.writerow([*texts, f"{row.device_hours:.6f}", f"{row.weighted_hours:.6f}"])
+            names = [_as_text(getattr(row, name)) for name in labels]
+            writer.writerow([*names, f"{row.device_hours:.6f}", f"{row.weighted_hours:.6f}"])
     elif rows:
         hours = [name.replace("_", " ") for name in HOURS]
         cells = [
