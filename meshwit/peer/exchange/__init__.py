@@ -1,0 +1,1 @@
+"""Lending to and borrowing from other meshes."""
