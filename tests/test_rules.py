@@ -142,7 +142,7 @@ CORE_MODULES = (
         )
     ),
     "meshwit/peer/device/messages.py",
-    "meshwit/peer/bulletin/board.py",
+    "meshwit/peer/bulletin/replica.py",
     *(f"meshwit/peer/people/{name}.py" for name in ("mesh_policy", "usage", "working_hours")),
     *(f"meshwit/peer/queue/{name}.py" for name in ("start_times", "timetable", "waiting")),
     "meshwit/peer/rates/peer_speeds.py",

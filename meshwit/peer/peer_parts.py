@@ -163,7 +163,7 @@ class Parts:
         )  # fmt: skip
         self.is_own, self.knows_me = self.persons.is_own, self.persons.knows_me
         self.bulletin = BulletinService(keeper.signer, keeper.mesh, keeper.folder, links)
-        self.policy = MeshPolicy(self.bulletin.board, keeper.mesh, verify, self.persons.owners, self._known_name)
+        self.policy = MeshPolicy(self.bulletin.replica, keeper.mesh, verify, self.persons.owners, self._known_name)
         self.persons.on_owners = self.policy.refresh
         self.people = PeopleService(keeper, self.bulletin, self.policy, self.contact.chains, self.online)
         self._role = self.people.role

@@ -1,6 +1,6 @@
 """Role changes, scheduled jobs and usage while peers die and the network splits.
 
-Peers run the real board, policy and timetable. Links are simplified: they exist between running peers on the same
+Peers run the real replica, policy and timetable. Links are simplified: they exist between running peers on the same
 side of a split, and lose what is in flight when they end. A job is not run: its start is counted.
 """
 
@@ -13,7 +13,7 @@ from typing import Final
 from meshwit.model.ids import PeerId, mesh_id
 from meshwit.model.job_options import JobTicket
 from meshwit.model.records import Record
-from meshwit.peer.bulletin.board import Board, BoardMessage
+from meshwit.peer.bulletin.replica import BulletinMessage, BulletinReplica
 from meshwit.peer.control.views import UsageQuery
 from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord, MeshPolicy
 from meshwit.peer.people.usage import KIND, UsageLog, usage_rows
@@ -45,15 +45,15 @@ class _Peer:
         self.links: dict[PeerId, int] = {}
         self.side = self.starts = 0
         self.start()
-        self.board.publish(DEVICE, DeviceRecord(encode_chain(self.chain)), EPOCH)
+        self.replica.publish(DEVICE, DeviceRecord(encode_chain(self.chain)), EPOCH)
 
     def start(self) -> None:
         self.runs = True
         self.starts += 1
-        self.board = Board(self.key, verify, self.disk.values())
-        self.policy = MeshPolicy(self.board, _MESH, verify, dict, str)
-        self.timetable = Timetable(self.board, self.policy)
-        self.usage = UsageLog(self.board, self.id, str(self.starts))
+        self.replica = BulletinReplica(self.key, verify, self.disk.values())
+        self.policy = MeshPolicy(self.replica, _MESH, verify, dict, str)
+        self.timetable = Timetable(self.replica, self.policy)
+        self.usage = UsageLog(self.replica, self.id, str(self.starts))
 
 
 class _Studio:
@@ -82,34 +82,34 @@ class _Studio:
                 for here, there in ((one, other), (other, one)):
                     if is_wanted:
                         here.links[there.id] = number
-                        here.board.linked(there.id)
+                        here.replica.linked(there.id)
                     else:
                         del here.links[there.id]
-                        here.board.unlinked(there.id)
+                        here.replica.unlinked(there.id)
         for peer in self.peers:
             self._send(peer)
 
     def _send(self, peer: _Peer) -> None:
-        outbox, peer.board.outbox = peer.board.outbox, []
+        outbox, peer.replica.outbox = peer.replica.outbox, []
         for to, message in outbox:
             if to in peer.links:
                 self.simulation.after(self.rng.uniform(0.001, 0.1), self._deliver, peer, to, peer.links[to], message)
 
-    def _deliver(self, sender: _Peer, to: PeerId, link: int, message: BoardMessage) -> None:
+    def _deliver(self, sender: _Peer, to: PeerId, link: int, message: BulletinMessage) -> None:
         if sender.links.get(to) == link:
-            self.by_id[to].board.receive(sender.id, message, self.now(self.by_id[to]))
+            self.by_id[to].replica.receive(sender.id, message, self.now(self.by_id[to]))
             self._send(self.by_id[to])
 
     def _flush(self, peer: _Peer) -> None:
-        peer.disk |= {(each.owner, each.topic): each for each in peer.board.unsaved}
-        peer.board.unsaved.clear()
+        peer.disk |= {(each.owner, each.topic): each for each in peer.replica.unsaved}
+        peer.replica.unsaved.clear()
         self._send(peer)
 
     def _tick(self, peer: _Peer) -> None:
         if not peer.runs:
             return
         now = self.now(peer)
-        peer.board.tick(now)
+        peer.replica.tick(now)
         for effect in peer.timetable.tick(now, {peer.id, *peer.links}):
             if isinstance(effect, HoldPlan):
                 if any(effect.plan in self.by_id[each].files for each in peer.links):
@@ -149,7 +149,7 @@ class _Studio:
         if admin.runs:
             change = RoleChange((subject.id,), self.rng.choice(list(MeshRole)))
             topic, payload = admin.policy.table.propose(change, admin.chain, admin.policy.chains)
-            admin.board.publish(topic, payload, self.now(admin))
+            admin.replica.publish(topic, payload, self.now(admin))
             self.changes.add(topic)
             self._flush(admin)
             self._await_change(topic, admin, dict(admin.links), self.simulation.now)
@@ -194,7 +194,7 @@ def play_bulletin(run: Run) -> None:
     for peer in studio.peers:
         run.sample("role changes lost", len(studio.changes.difference(peer.policy.table.applied)))
         run.expect(peer.policy.table.assigned == studio.peers[0].policy.table.assigned, "peers disagree on roles")
-        hours = sum(row.device_hours for row in usage_rows(peer.board.records(KIND), UsageQuery(), bool))
+        hours = sum(row.device_hours for row in usage_rows(peer.replica.records(KIND), UsageQuery(), bool))
         run.expect(abs(3600 * hours - studio.used_s) < 1e-6, "usage does not add up")
     for starts in studio.starts.values():
         run.sample("scheduled jobs", 1)

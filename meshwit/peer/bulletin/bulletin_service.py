@@ -1,4 +1,4 @@
-"""Connect the board to the links and the disk. Shell.
+"""Connect the replica to the links and the disk. Shell.
 
 Older releases ignore its channel. The channel also carries each peer's current status, which is neither signed,
 stored nor relayed.
@@ -19,7 +19,7 @@ import msgspec
 
 from meshwit.model.ids import PeerId
 from meshwit.model.records import Record, Signer
-from meshwit.peer.bulletin.board import Board, BoardMessage
+from meshwit.peer.bulletin.replica import BulletinMessage, BulletinReplica
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.wire.frames import Channel
@@ -39,7 +39,7 @@ class PeerStatus(msgspec.Struct, frozen=True, array_like=True, tag=4):
     payload: bytes
 
 
-_DECODER: Final = msgspec.msgpack.Decoder(BoardMessage | PeerStatus)
+_DECODER: Final = msgspec.msgpack.Decoder(BulletinMessage | PeerStatus)
 
 
 class BulletinService:
@@ -55,7 +55,7 @@ class BulletinService:
         self._links = links
         self._status = b""
         self._saving = asyncio.Lock()
-        self.board = Board(signer, verify, self._load())
+        self.replica = BulletinReplica(signer, verify, self._load())
         self.on_status: Callable[[PeerId, bytes], None] = lambda peer, payload: None
         links.on_message(Channel.BULLETIN, self._receive)
 
@@ -63,24 +63,24 @@ class BulletinService:
         """Relay and store records until cancelled."""
         while True:
             await asyncio.sleep(TICK_S)
-            self.board.tick(time.time())
+            self.replica.tick(time.time())
             await self.flush()
 
     async def publish(self, topic: str, value: object, expires_at: float = 0) -> None:
         """Publish a record and wait until it is on the disk. Raises PeerError."""
         try:
-            self.board.publish(topic, value, time.time(), expires_at)
+            self.replica.publish(topic, value, time.time(), expires_at)
         except ValueError as error:
             raise PeerError(str(error)) from None
         await self.flush()
 
     async def flush(self) -> None:
-        """Send and store what the board has queued. If the disk is full, the next call tries again."""
+        """Send and store what the replica has queued. If the disk is full, the next call tries again."""
         self._send()
         async with self._saving:
-            records = list(self.board.unsaved)
+            records = list(self.replica.unsaved)
             if len(records) > 0 and await asyncio.to_thread(self._save, records):
-                del self.board.unsaved[: len(records)]
+                del self.replica.unsaved[: len(records)]
 
     def set_status(self, payload: bytes) -> None:
         """Send this peer's status to all links, if it has changed."""
@@ -91,13 +91,13 @@ class BulletinService:
 
     def link_up(self, link: Link) -> None:
         """Compare records with a new link."""
-        self.board.linked(link.peer)
+        self.replica.linked(link.peer)
         self._send()
         self._send_status(link)
 
     def link_down(self, peer: PeerId) -> None:
         """Forget a link and its status."""
-        self.board.unlinked(peer)
+        self.replica.unlinked(peer)
         self.on_status(peer, b"")
 
     def _send_status(self, link: Link) -> None:
@@ -105,7 +105,7 @@ class BulletinService:
             self._status = b""  # the link is full: the next status counts as changed
 
     def _send(self) -> None:
-        outbox, self.board.outbox = self.board.outbox, []
+        outbox, self.replica.outbox = self.replica.outbox, []
         for peer, message in outbox:
             if (link := self._links.links.get(peer)) is not None:
                 with contextlib.suppress(ValueError):  # larger than a frame
@@ -119,7 +119,7 @@ class BulletinService:
         if isinstance(message, PeerStatus):
             self.on_status(link.peer, message.payload)
         else:
-            self.board.receive(link.peer, message, time.time())
+            self.replica.receive(link.peer, message, time.time())
             self._send()
 
     @contextlib.contextmanager

@@ -46,14 +46,14 @@ class OwnerLimits:
         apply: Callable[[DeviceLimits], None],
     ) -> None:
         self._bulletin = bulletin
-        self._me = bulletin.board.me
+        self._me = bulletin.replica.me
         self._policy = policy
         self._is_own = is_own
         self._peers = peers
         self._when_of = when_of
         self._apply = apply
         self._applied = DeviceLimits()
-        bulletin.board.subscribe(KIND, lambda _: self.refresh())
+        bulletin.replica.subscribe(KIND, lambda _: self.refresh())
 
     def views(self) -> list[DeviceLimitsView]:
         """The limits of each of the owner's devices, this one first."""
@@ -89,10 +89,10 @@ class OwnerLimits:
             self._apply(limits)
         if (author, limits) != (self._me, lasting):
             with contextlib.suppress(ValueError):
-                self._bulletin.board.publish(f"{KIND}:{self._me}", lasting, time.time())
+                self._bulletin.replica.publish(f"{KIND}:{self._me}", lasting, time.time())
 
     def _latest(self, device: PeerId) -> tuple[PeerId, DeviceLimits]:
-        records = reversed(self._bulletin.board.read(f"{KIND}:{device}", DeviceLimits).items())
+        records = reversed(self._bulletin.replica.read(f"{KIND}:{device}", DeviceLimits).items())
         return next(
             ((by, each) for by, each in records if self._is_own(by) and not _limits_error(each)),
             (device, DeviceLimits()),

@@ -11,7 +11,7 @@ import msgspec
 from meshwit.model.ids import MeshId, PeerId
 from meshwit.model.job_options import PRIORITY_MAX, TITLE_CHARS_MAX, JobTicket
 from meshwit.model.records import Record, Verifier
-from meshwit.peer.bulletin.board import Board, payload_of
+from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
 from meshwit.peer.policy.job_policy import JobPolicy, Person
 from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.trust import role_table
@@ -59,7 +59,7 @@ class MeshPolicy(JobPolicy):
 
     def __init__(
         self,
-        board: Board,
+        replica: BulletinReplica,
         mesh: MeshId,
         verify: Verifier,
         owners: Callable[[], Mapping[PeerId, tuple[str, str]]],
@@ -69,15 +69,15 @@ class MeshPolicy(JobPolicy):
         self.chains: dict[PeerId, Chain] = {}
         self.devices: dict[PeerId, DeviceRecord] = {}
         self.on_roles: Callable[[], None] = lambda: None
-        self._board = board
+        self._replica = replica
         self._mesh = mesh
         self._verify = verify
         self._owners = owners
         self._name_of = name_of
         self._roles: dict[PeerId, MeshRole] = {}
         self._persons: dict[PeerId, Person] | None = None
-        board.subscribe(DEVICE, self._learn_devices)
-        board.subscribe(role_table.KIND, self._learn_roles)
+        replica.subscribe(DEVICE, self._learn_devices)
+        replica.subscribe(role_table.KIND, self._learn_roles)
 
     def meet(self, device: PeerId, chain: Chain) -> None:
         """Note a device's certificates, which the caller has verified."""
@@ -121,14 +121,14 @@ class MeshPolicy(JobPolicy):
     def amendment(self, job: str, ticket: JobTicket) -> JobAmendment:
         """The changes in force for a job. A cancellation is final."""
         found = [
-            each for by, each in self._board.read(f"job:{job}", JobAmendment).items() if self.may_steer(by, ticket)
+            each for by, each in self._replica.read(f"job:{job}", JobAmendment).items() if self.may_steer(by, ticket)
         ]
         return max(reversed(found), key=lambda each: each.cancelled, default=_UNCHANGED)
 
     def current(self, job: str, ticket: JobTicket) -> JobTicket:
         """See `JobPolicy`."""
         job = ticket.part_of or job
-        if not self._board.has(f"job:{job}"):
+        if not self._replica.has(f"job:{job}"):
             return ticket
         changed = self.amendment(job, ticket)
         if changed.title is not None:

@@ -50,7 +50,7 @@ class PeopleService:
         keeper.may_expel = self._may_expel
         if policy.devices.get(self._me) != DeviceRecord(keeper.chain):
             with contextlib.suppress(ValueError):  # no room: others then treat this device like an older release
-                bulletin.board.publish(
+                bulletin.replica.publish(
                     DEVICE, DeviceRecord(keeper.chain), time.time(), valid_until(keeper.membership.chain)
                 )
 

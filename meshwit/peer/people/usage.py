@@ -15,7 +15,7 @@ import msgspec
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import TITLE_CHARS_MAX
 from meshwit.model.records import Record
-from meshwit.peer.bulletin.board import Board, payload_of
+from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
 from meshwit.peer.control.views import UsageQuery, UsageRow
 from meshwit.peer.policy.job_policy import Person
 
@@ -49,8 +49,8 @@ class UsagePage(msgspec.Struct, frozen=True, array_like=True):
 class UsageLog:
     """Writes this device's usage. `run` must differ for each start of the peer."""
 
-    def __init__(self, board: Board, device: str, run: str) -> None:
-        self._board = board
+    def __init__(self, replica: BulletinReplica, device: str, run: str) -> None:
+        self._replica = replica
         self._device = device
         self._run = run
         self._count = 0
@@ -78,7 +78,7 @@ class UsageLog:
         """Publish what was added. Raises ValueError if the bulletin has no room."""
         changed, self._changed = self._changed, {}
         for number, page in changed.items():
-            self._board.publish(f"{KIND}:{self._run}:{number}", page, now, now + KEEP_S)
+            self._replica.publish(f"{KIND}:{self._run}:{number}", page, now, now + KEEP_S)
 
 
 def usage_rows(records: Iterable[Record], asked: UsageQuery, is_visible: Callable[[str], bool]) -> list[UsageRow]:

@@ -62,7 +62,7 @@ class ScheduledJobs:
         report: Callable[[str, str], None],
     ) -> None:
         assert engine.replicated is not None
-        self.timetable = Timetable(bulletin.board, policy, stores_jobs)
+        self.timetable = Timetable(bulletin.replica, policy, stores_jobs)
         self._environments: dict[str, CallerEnvironment] = {}
         self._engine = engine
         self._replicated = engine.replicated

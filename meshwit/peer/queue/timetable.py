@@ -21,7 +21,7 @@ import msgspec
 from meshwit.model.ids import PeerId, scatter
 from meshwit.model.job_options import JobTicket
 from meshwit.model.records import Record
-from meshwit.peer.bulletin.board import Board, payload_of
+from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.policy.roles import Right
 from meshwit.peer.queue.start_times import AHEAD_MAX_S, StartTimes, Timestamp
@@ -117,29 +117,29 @@ class Timetable:
     """
 
     def __init__(
-        self, board: Board, policy: MeshPolicy, stores_jobs: Callable[[PeerId], bool] = lambda _: True
+        self, replica: BulletinReplica, policy: MeshPolicy, stores_jobs: Callable[[PeerId], bool] = lambda _: True
     ) -> None:
         self.plans: dict[str, JobPlan] = {}
         self.pending: dict[str, None] = {}
-        self._board = board
+        self._replica = replica
         self._policy = policy
         self._stores_jobs = stores_jobs
-        self._me = board.me
+        self._me = replica.me
         self._held: set[str] = set()
         self._busy: set[str] = set()
         self._retry_at: dict[str, float] = {}
         self._first_since: dict[str, float] = {}
         self._awake_since = self._ticked_at = 0.0
-        board.subscribe("plan", self._learn)
+        replica.subscribe("plan", self._learn)
 
     def add(self, plan: JobPlan, nonce: str, now: float) -> str:
         """Publish a plan of this device and return its id. Raises ValueError."""
-        self._board.publish(f"plan:{nonce}", plan, now, plan.expires_at)
+        self._replica.publish(f"plan:{nonce}", plan, now, plan.expires_at)
         return derived_id(self._me, f"plan:{nonce}")
 
     def keepers(self, plan: str) -> dict[PeerId, KeeperState]:
         """The state of each device that holds a plan or has tried to."""
-        states, ticket = self._board.read(f"keep:{plan}", KeeperState), self.plans[plan].ticket
+        states, ticket = self._replica.read(f"keep:{plan}", KeeperState), self.plans[plan].ticket
         return {by: each for by, each in states.items() if self._policy.may_stand_by(by, ticket)}
 
     def can_keep(self, device: PeerId) -> bool:
@@ -169,9 +169,9 @@ class Timetable:
 
     def completed(self, job: str, now: float) -> None:
         """Announce that an awaited job has completed."""
-        if self._me not in self._board.read(f"done:{job}", float):
+        if self._me not in self._replica.read(f"done:{job}", float):
             with contextlib.suppress(ValueError):
-                self._board.publish(f"done:{job}", now, now, now + 2 * AHEAD_MAX_S)
+                self._replica.publish(f"done:{job}", now, now, now + 2 * AHEAD_MAX_S)
 
     def tick(self, now: float, online: Set[PeerId]) -> list[PlanEffect]:
         """Decide what to do; call about once a second. `online` includes this peer."""
@@ -256,7 +256,7 @@ class Timetable:
         plan = self.plans[name]
         if not plan.after or self.progress(name).job:
             return 0.0
-        reports = self._board.read(f"done:{plan.after}", float)
+        reports = self._replica.read(f"done:{plan.after}", float)
         return min((at for by, at in reports.items() if self._policy.may_stand_by(by, plan.ticket)), default=None)
 
     def _is_needed(self, name: str, keepers: dict[PeerId, KeeperState], online: Set[PeerId]) -> bool:
@@ -269,6 +269,6 @@ class Timetable:
         return self._me in sorted(able, key=lambda each: self._preference(name, each))[:missing]
 
     def _publish(self, name: str, state: KeeperState, now: float) -> None:
-        if self._board.read(f"keep:{name}", KeeperState).get(self._me) != state:
+        if self._replica.read(f"keep:{name}", KeeperState).get(self._me) != state:
             with contextlib.suppress(ValueError):  # no room: the stored job still prevents a second start here
-                self._board.publish(f"keep:{name}", state, now, self.plans[name].expires_at)
+                self._replica.publish(f"keep:{name}", state, now, self.plans[name].expires_at)

@@ -55,7 +55,7 @@ class WorkMonitor:
         self._slots = max(usable_cores(), engine.workers)
         self._meter = engine.services.worker_service.meter = UsageMeter()
         self._limits = engine.services.worker_service.host.slot_grants.limits
-        self._log = usage.UsageLog(bulletin.board, engine.name, secrets.token_hex(6))
+        self._log = usage.UsageLog(bulletin.replica, engine.name, secrets.token_hex(6))
         bulletin.on_status = self._status_received
 
     def tasks_by_job(self) -> Counter[str]:
@@ -66,7 +66,7 @@ class WorkMonitor:
         """Device hours by person, job, day or device. A guest gets only their own."""
         policy, me = self._engine.mesh.policy, self._engine.me
         sees_all, own = policy.may(me, Right.SEE_ALL), policy.person_of(me).id
-        records = list(self._bulletin.board.records(usage.KIND))
+        records = list(self._bulletin.replica.records(usage.KIND))
         return await asyncio.to_thread(usage.usage_rows, records, asked, lambda person: sees_all or person == own)
 
     async def run(self) -> None:

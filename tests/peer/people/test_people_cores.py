@@ -11,7 +11,7 @@ import pytest
 from meshwit.model.ids import mesh_id
 from meshwit.model.job_options import JobTicket
 from meshwit.model.records import signed_record
-from meshwit.peer.bulletin.board import REPAIR_EVERY_S, Board, PostedRecords
+from meshwit.peer.bulletin.replica import REPAIR_EVERY_S, BulletinReplica, PostedRecords
 from meshwit.peer.control.views import JobView, UsageQuery
 from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord, MeshPolicy
 from meshwit.peer.people.usage import UsageLog, usage_rows
@@ -42,29 +42,29 @@ class Member:
         self.key = SimulatedKey(name)
         own = issue(by.key if by else ROOT, MESH, self.key.public_key, name, 0, expiry_for(role))
         self.id, self.chain = self.key.id, (*(by.chain if by else ()), own)
-        self.board = Board(self.key, verify)
-        self.policy = MeshPolicy(self.board, MESH, verify, dict, str)
-        self.timetable = Timetable(self.board, self.policy)
-        self.board.publish(DEVICE, DeviceRecord(encode_chain(self.chain)), NOW)
+        self.replica = BulletinReplica(self.key, verify)
+        self.policy = MeshPolicy(self.replica, MESH, verify, dict, str)
+        self.timetable = Timetable(self.replica, self.policy)
+        self.replica.publish(DEVICE, DeviceRecord(encode_chain(self.chain)), NOW)
 
     def assign(self, other, role):
-        self.board.publish(
+        self.replica.publish(
             *self.policy.table.propose(RoleChange((other.id,), role), self.chain, self.policy.chains), NOW
         )
-        return self.board.unsaved[-1]
+        return self.replica.unsaved[-1]
 
 
 def deliver(*members):
-    boards = {each.id: each.board for each in members}
-    while sender := next((each for each in boards.values() if each.outbox), None):
+    replicas = {each.id: each.replica for each in members}
+    while sender := next((each for each in replicas.values() if each.outbox), None):
         to, message = sender.outbox.pop(0)
-        if to in boards:
-            boards[to].receive(sender.me, message, NOW)
+        if to in replicas:
+            replicas[to].receive(sender.me, message, NOW)
 
 
 def meet(*members):
     for one, other in itertools.permutations(members, 2):
-        one.board.linked(other.id)
+        one.replica.linked(other.id)
     deliver(*members)
 
 
@@ -72,24 +72,26 @@ def test_records_are_relayed_repaired_and_expire():
     first, middle, last = members = [Member(name) for name in "abc"]
     meet(first, middle)
     meet(middle, last)
-    first.board.publish("job:1", 7, NOW, NOW + 100)
-    first.board.outbox.clear()
+    first.replica.publish("job:1", 7, NOW, NOW + 100)
+    first.replica.outbox.clear()
     for each in members:
-        each.board.tick(NOW)
+        each.replica.tick(NOW)
         deliver(*members)
-    assert last.board.read("job:1", int) == {first.id: 7}
-    last.board.tick(NOW + 100 + REPAIR_EVERY_S)
-    assert not last.board.has("job:1")
+    assert last.replica.read("job:1", int) == {first.id: 7}
+    last.replica.tick(NOW + 100 + REPAIR_EVERY_S)
+    assert not last.replica.has("job:1")
 
 
 def test_attack_forging_or_withdrawing_a_role_change():
     founder = Member("founder")
     other = Member("other", founder)
     record = founder.assign(other, MeshRole.GUEST)
-    other.board.receive(founder.id, PostedRecords([msgspec.structs.replace(record, version=1)]), NOW)
-    assert not other.board.has(record.topic)
-    other.board.receive(founder.id, PostedRecords([record, signed_record(founder.key, record.topic, 2**60, b"")]), NOW)
-    assert list(other.board.records("role")) == [record]
+    other.replica.receive(founder.id, PostedRecords([msgspec.structs.replace(record, version=1)]), NOW)
+    assert not other.replica.has(record.topic)
+    other.replica.receive(
+        founder.id, PostedRecords([record, signed_record(founder.key, record.topic, 2**60, b"")]), NOW
+    )
+    assert list(other.replica.records("role")) == [record]
 
 
 def test_attack_a_demoted_admin_backdates_changes():
@@ -189,13 +191,13 @@ def test_usage_counts_cores_and_scores_across_days_and_restarts():
     meter.stop(1, 13.0)
     assert meter.take(20.0) == {"job": (ticket, 4.0)}
 
-    board, wide = Member("a").board, "\N{CLAPPER BOARD}" * 200
+    replica, wide = Member("a").replica, "\N{CLAPPER BOARD}" * 200
     for run in "12":
-        log = UsageLog(board, "a", run)
+        log = UsageLog(replica, "a", run)
         for day, job in itertools.product((1, 2), range(15)):
             log.add(date(2027, 3, day), f"{job}{wide}", wide, Person(wide, wide), 1800, 300)
             log.publish(NOW)
-    rows = usage_rows(board.records("usage"), UsageQuery(("day",), since=date(2027, 3, 2)), bool)
+    rows = usage_rows(replica.records("usage"), UsageQuery(("day",), since=date(2027, 3, 2)), bool)
     assert [(row.day, row.device_hours, row.weighted_hours) for row in rows] == [("2027-03-02", 15, 45)]
 
 

@@ -85,7 +85,7 @@ def test_limits_of_guests_and_rights_to_scheduled_jobs(in_lab):
             with pytest.raises(PeerError, match="only the owner of den"):
                 await request
         await lap.peer.parts.bulletin.publish(f"job:{view.id}", {"cancelled": True, "priority": 5})
-        await lab.until(lambda: den.peer.parts.bulletin.board.has(f"job:{view.id}"), "the forged change arrives")
+        await lab.until(lambda: den.peer.parts.bulletin.replica.has(f"job:{view.id}"), "the forged change arrives")
         view = await view_when(den, view.id)
         assert (view.state, view.priority) == ("scheduled", 0)
         await cancel_job(den.peer.parts.jobs, view.id)

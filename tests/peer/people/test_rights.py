@@ -63,7 +63,7 @@ def test_attack_a_member_skips_its_own_checks(in_lab):
         den, lap, pad = await studio(lab, lap="member", pad="guest")
         parts = lap.peer.parts
         await parts.people.assign([lap.id], MeshRole.ADMIN)
-        await lab.until(lambda: list(den.peer.parts.bulletin.board.records("role")), "the change arrives")
+        await lab.until(lambda: list(den.peer.parts.bulletin.replica.records("role")), "the change arrives")
         assert roles_at(den)["LAP"] == "member"
 
         token = parts.admissions.new_token(1.0, [("127.0.0.1", den.port)], role=MeshRole.ADMIN)

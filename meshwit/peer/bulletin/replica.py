@@ -1,7 +1,7 @@
 """Replicate signed records to all peers. Core.
 
 A record is identified by its author and its topic, `kind:name`; the highest version wins. Copies therefore merge in
-any order. Unlike gossip, the board keeps the records of absent devices. It does not judge them: readers check whether
+any order. Unlike gossip, the replica keeps the records of absent devices. It does not judge them: readers check whether
 the author had the right.
 
 An author pushes a new record over all its links. Everything else is pulled: records are hashed into buckets, peers
@@ -55,10 +55,10 @@ class PostedRecords(msgspec.Struct, frozen=True, array_like=True, tag=3):
     records: list[Record]
 
 
-BoardMessage: TypeAlias = BucketDigests | BucketRequest | PostedRecords
+BulletinMessage: TypeAlias = BucketDigests | BucketRequest | PostedRecords
 
 
-class Board:
+class BulletinReplica:
     """One peer's copy of the bulletin. `now` is seconds since 1970.
 
     Attributes:
@@ -68,7 +68,7 @@ class Board:
 
     def __init__(self, signer: Signer, verify: Verifier, stored: Iterable[Record] = ()) -> None:
         self.me = peer_id(signer.public_key)
-        self.outbox: list[tuple[PeerId, BoardMessage]] = []
+        self.outbox: list[tuple[PeerId, BulletinMessage]] = []
         self.unsaved: list[Record] = []
         self._signer = signer
         self._verify = verify
@@ -122,7 +122,7 @@ class Board:
         """Stop sending to a peer."""
         self._links = [each for each in self._links if each != peer]
 
-    def receive(self, peer: PeerId, message: BoardMessage, now: float) -> None:
+    def receive(self, peer: PeerId, message: BulletinMessage, now: float) -> None:
         """Handle a linked peer's message."""
         match message:
             case BucketDigests(digests=digests):
