@@ -36,6 +36,7 @@ SHARED = {
     "meshwit.model.display_text",
     "meshwit.model.records",
     "meshwit.model.network_path",
+    "meshwit.model.outsiders",
     "meshwit.version",
     "meshwit.files.encoding",
     "meshwit.files.received_files",
