@@ -133,7 +133,7 @@ CORE_MODULES = (
         f"meshwit/peer/blobs/{name}.py"
         for name in (
             "messages", "effects", "manifest", "settings", "chunk_sources", "chunk_picker",
-            "blob_fetch", "uploads", "exchange", "site_import",
+            "blob_fetch", "uploads", "transfers", "site_import",
         )
     ),
     *(

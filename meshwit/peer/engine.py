@@ -189,12 +189,12 @@ class JobEngine:
         stack.callback(self.routes.close)
         if settings.journal is not None:
             self.blobs.hold()  # until the blobs of stored jobs are pinned
-        self._exchange = BlobService(
+        self._blob_service = BlobService(
             self.blobs, partial(self.routes.send_frame, Channel.BLOB), self.routes.__contains__, self.mesh.misbehaved,
             dial=self.mesh.reach, beside=self.routes.memory_transfer.store_of,
             site=Site(self.me, self.mesh.is_remote, self.routes.peers),
         )  # fmt: skip
-        stack.callback(self._exchange.close)
+        stack.callback(self._blob_service.close)
         runtime = ScriptRuntime(
             self.registry, self.codec, lambda text, filename: compile_script(text, self.registry.offer, filename), {}
         )
@@ -211,7 +211,7 @@ class JobEngine:
                 each: version for each, version in controller_versions(self.registry).items() if each in usable
             },
             pool=self._pool,
-            blobs=PeerBlobs(self.me, self._exchange, self.routes.peers),
+            blobs=PeerBlobs(self.me, self._blob_service, self.routes.peers),
             send=self.routes.send,
             linked_peers=self.routes.peers,
             compile_script=runtime.compile,
@@ -334,7 +334,7 @@ class JobEngine:
         """Handle a new link to a peer."""
         self.unlinked(peer)
         self.routes.add(peer, link, partial(self._room_for_items, peer))
-        self._exchange.link_up(peer)
+        self._blob_service.link_up(peer)
         self.services.linked(peer)
 
     def _room_for_items(self, peer: PeerId, size: int) -> memoryview | None:
@@ -346,7 +346,7 @@ class JobEngine:
     def unlinked(self, peer: PeerId) -> None:
         """The link to a peer has ended."""
         if self.routes.remove(peer):
-            self._exchange.link_down(peer)
+            self._blob_service.link_down(peer)
             self.services.unlinked(peer)
 
     def job_frame(self, peer: PeerId, frame: bytes | memoryview) -> None:
@@ -372,7 +372,7 @@ class JobEngine:
     def blob_frame(self, peer: PeerId, frame: bytes) -> None:
         """Handle a Channel.BLOB frame."""
         self.services.spoke(peer)
-        self._exchange.received(peer, frame)
+        self._blob_service.received(peer, frame)
 
     def device_frame(self, peer: PeerId, frame: bytes) -> None:
         """Handle a Channel.DEVICE frame."""
@@ -386,16 +386,16 @@ class PeerBlobs:
         linked_peers: the currently linked peers.
     """
 
-    def __init__(self, me: PeerId, exchange: BlobService, linked_peers: Callable[[], list[PeerId]]) -> None:
+    def __init__(self, me: PeerId, service: BlobService, linked_peers: Callable[[], list[PeerId]]) -> None:
         self._me = me
-        self._exchange = exchange
+        self._blob_service = service
         self._linked_peers = linked_peers
-        self.put: Callable[[Buffer], Blob] = exchange.store.put
-        self.view: Callable[[str], Buffer] = exchange.store.view
-        self.stored = exchange.stored
-        self.pin = exchange.pin
-        self.unpin = exchange.unpin
-        self.let_go = exchange.let_go
+        self.put: Callable[[Buffer], Blob] = service.store.put
+        self.view: Callable[[str], Buffer] = service.store.view
+        self.stored = service.stored
+        self.pin = service.pin
+        self.unpin = service.unpin
+        self.let_go = service.let_go
 
     async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
         """Fetch blobs to this device; returns the error, or an empty string."""
@@ -403,14 +403,14 @@ class PeerBlobs:
         try:
             for name, size in blobs:
                 try:
-                    await self._exchange.fetch(name, size, sources)
+                    await self._blob_service.fetch(name, size, sources)
                 except BlobError as first:
                     # Its holder may have lost it; standbys, and peers that ran tasks with it, may have it.
                     others = [peer for peer in self._linked_peers() if peer not in sources]
                     if not others:
                         raise
                     try:
-                        await self._exchange.fetch(name, size, others)
+                        await self._blob_service.fetch(name, size, others)
                     except BlobError:
                         raise first from None  # it may name the full disk; that others lack the blob says nothing
         except BlobError as error:

@@ -1,4 +1,4 @@
-"""Effects of the blob exchange: each call returns a list of these, to be carried out in order."""
+"""Effects of blob transfers: each call returns a list of these, to be carried out in order."""
 
 from __future__ import annotations
 

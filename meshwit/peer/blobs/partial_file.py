@@ -106,7 +106,7 @@ def read_chunk(store: BlobStore, hash: str, index: int) -> bytes | None:
 
 
 def manifest_of_file(path: Path) -> Manifest:
-    """The manifest of a complete blob. Raises OSError; ValueError if it is too large for the exchange."""
+    """The manifest of a complete blob. Raises OSError; ValueError if it is too large to transfer."""
     chunk_count(path.stat().st_size)
     size = 0
     hashes = bytearray()

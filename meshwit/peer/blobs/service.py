@@ -1,4 +1,4 @@
-"""Runs the blob exchange on an asyncio loop: fetches blobs for this device, and uploads them to others. Shell.
+"""Runs blob transfers on an asyncio loop: fetches blobs for this device, and uploads them to others. Shell.
 
 All effects go through `_perform`. A small pool of threads reads, hashes and writes files; the loop only forwards
 finished results. Data that a link does not accept is offered again for two seconds, then refused.
@@ -31,13 +31,13 @@ from meshwit.peer.blobs.effects import (
     SendBlobMessage,
     SourceMisbehaved,
 )
-from meshwit.peer.blobs.exchange import TICK_S, Exchange
 from meshwit.peer.blobs.manifest import Manifest
 from meshwit.peer.blobs.messages import Chunk, encode
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file, read_chunk
 from meshwit.peer.blobs.settings import BlobSettings
 from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.blobs.transfers import TICK_S, BlobTransfers
 
 THREADS: Final = 3
 """For files and hashes: while one hashes a large file, two remain for chunks."""
@@ -87,7 +87,7 @@ class BlobService:
         self._beside = beside
         self._dialling: set[PeerId] = set()
         self._loop = asyncio.get_running_loop()
-        self._core = Exchange(chance or random.Random(), linked, settings, site)
+        self._core = BlobTransfers(chance or random.Random(), linked, settings, site)
         self._pool = ThreadPoolExecutor(THREADS, "blobs")
         self._slots = asyncio.Semaphore(settings.fetches_max)
         self._fetches: dict[str, asyncio.Task[Path]] = {}

@@ -1,4 +1,4 @@
-"""The settings for exchanging blobs. Core."""
+"""The settings for transferring blobs. Core."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Peers that exchange blobs in virtual time: the cores, links with latency, an uplink of its own for each peer."""
+"""Peers that transfer blobs in virtual time: the cores, links with latency, an uplink of its own for each peer."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from meshwit.peer.blobs.effects import (
     SendBlobMessage,
     SourceMisbehaved,
 )
-from meshwit.peer.blobs.exchange import TICK_S, Exchange
 from meshwit.peer.blobs.manifest import Manifest, content_hash
 from meshwit.peer.blobs.messages import Chunk, Message, encode
 from meshwit.peer.blobs.settings import BlobSettings
 from meshwit.peer.blobs.site_import import Site
+from meshwit.peer.blobs.transfers import TICK_S, BlobTransfers
 
 CHUNK_BYTES = 1024
 SETTINGS = BlobSettings(chunk_bytes=CHUNK_BYTES, small_bytes=256)
@@ -65,7 +65,7 @@ class SwarmPeer:
             lambda other: swarm.sites[other] != swarm.sites[self.id],
             lambda: [other for other in swarm.peers if other != self.id and swarm.linked(self.id, other)],
         )
-        self.core = Exchange(random.Random(number), lambda other: swarm.linked(self.id, other), SETTINGS, site)
+        self.core = BlobTransfers(random.Random(number), lambda other: swarm.linked(self.id, other), SETTINGS, site)
         self.blobs: dict[bytes, bytes] = {}
         self.manifests: dict[bytes, Manifest] = {}
         self.parts: dict[bytes, tuple[Manifest, dict[int, bytes]]] = {}

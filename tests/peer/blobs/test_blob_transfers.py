@@ -1,4 +1,4 @@
-"""The exchange of blobs in virtual time: how little the first holder uploads, and what goes wrong."""
+"""The transfer of blobs in virtual time: how little the first holder uploads, and what goes wrong."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshwit.peer.blobs import effects
-from meshwit.peer.blobs.exchange import Exchange
 from meshwit.peer.blobs.manifest import Manifest, content_hash
 from meshwit.peer.blobs.messages import (
     AskBlob,
@@ -25,6 +24,7 @@ from meshwit.peer.blobs.messages import (
     decode,
     encode,
 )
+from meshwit.peer.blobs.transfers import BlobTransfers
 
 HASH = content_hash(b"some blob")
 
@@ -161,7 +161,7 @@ def test_a_fetch_goes_on_where_it_stopped():
     hash = holder.hold(data)
     fetcher.fetch(hash, len(data), holder)
     swarm.run(lambda: len(fetcher.parts.get(hash, (0, ()))[1]) >= 40)
-    fetcher.core = Exchange(random.Random(9), lambda other: swarm.linked(fetcher.id, other), SETTINGS)
+    fetcher.core = BlobTransfers(random.Random(9), lambda other: swarm.linked(fetcher.id, other), SETTINGS)
     before = holder.uploaded[hash]
     fetcher.fetch(hash, len(data), holder)
     swarm.run(have_all(hash, [fetcher]))
@@ -195,7 +195,7 @@ def test_an_empty_blob_is_fetched():
 
 
 def test_an_unasked_chunk_is_an_offence():
-    core = Exchange(random.Random(1), lambda _: True, SETTINGS)
+    core = BlobTransfers(random.Random(1), lambda _: True, SETTINGS)
     told = core.receive(peer(1), encode(Chunk(HASH, 0, b"x")), 0.0)
     assert [type(each) for each in told] == [effects.SourceMisbehaved]
 
@@ -222,7 +222,7 @@ MESSAGES = st.one_of(
 
 @given(st.binary(max_size=300))
 def test_random_bytes_never_raise(raw):
-    core = Exchange(random.Random(1), lambda _: True, SETTINGS)
+    core = BlobTransfers(random.Random(1), lambda _: True, SETTINGS)
     core.fetch(HASH, 5000, [peer(1)], 0.0)
     core.receive(peer(1), raw, 0.1)
     assert decode(raw) is None or isinstance(decode(raw), msgspec.Struct)
@@ -234,7 +234,7 @@ def test_no_order_of_messages_raises(dialogue):
     """Also none that an honest peer would send: 1 holds both blobs' names, 2 and 3 are anybody."""
     data = bytes(5000)
     true = manifest_of(data)
-    core = Exchange(random.Random(1), lambda _: True, SETTINGS)
+    core = BlobTransfers(random.Random(1), lambda _: True, SETTINGS)
     core.fetch(HASH, 5000, [peer(1), peer(2)], 0.0, (true, [0]))
     core.receive(peer(1), encode(HasChunks(HASH, 5000, True, true.digest)), 0.0)
     now = 0.0

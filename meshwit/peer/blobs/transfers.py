@@ -1,4 +1,4 @@
-"""Exchanges blobs with other peers: fetches and uploads, without files, links or a clock. Core.
+"""Transfers blobs between peers: fetches and uploads, without files, links or a clock. Core.
 
 It routes messages to their fetch, answers requests of others, and sends verified chunks of a blob that is still being
 fetched. Every call returns the effects to carry out, in order. It never raises on data of a peer: an invalid message or
@@ -65,7 +65,7 @@ ENDED_MAX: Final = 128
 """Ended fetches that are remembered, so that late chunks are not reported as misbehaviour."""
 
 
-class Exchange:
+class BlobTransfers:
     """Fetches and serves blobs.
 
     Args:
