@@ -27,6 +27,7 @@ from meshwit.plugins.tables import Tables
 from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.delimited import read_text
 from meshwit.plugins.tables.formats import open_table
+from meshwit.plugins.tables.sheets import read_sheet
 from meshwit.plugins.text import Text
 
 CSV, ROWS = b"a,b\n1,2\n", [{"a": 1, "b": 2}]
@@ -200,3 +201,13 @@ def test_a_long_table_is_measured_from_a_sample_but_searched_whole() -> None:
     assert size_of([rows], sampled=True) == size_of([rows]) == (90_000, 0)
     rows[7] = rows[7] | {"a": Blob("0" * 64, 1, "text/plain")}
     assert [place.at for place in places(rows)] == [(7, "a")]
+
+
+def test_an_opendocument_spreadsheet(tmp_path: Path) -> None:
+    cell = '<table:table-cell office:value-type="string"><text:p>{}</text:p></table:table-cell>'
+    rows = "".join(f"<table:table-row>{''.join(map(cell.format, row))}</table:table-row>" for row in ("ab", "xy"))
+    with zipfile.ZipFile(file := tmp_path / "t.ods", "w") as archive:
+        archive.writestr("mimetype", "application/vnd.oasis.opendocument.spreadsheet")
+        archive.writestr("META-INF/manifest.xml", "<manifest:manifest/>")
+        archive.writestr("content.xml", f'<table:table table:name="S">{rows}</table:table>')
+    assert read_sheet(file, "", file.name, ValueFormat(), header=True).rows() == [{"a": "x", "b": "y"}]

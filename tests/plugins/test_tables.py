@@ -999,6 +999,7 @@ def test_tables_of_statistics_programs(text, values):
     assert [row["y"] for row in read_text(text, "y.csv", ValueFormat()).rows()] == values
 
 
+@pytest.mark.filterwarnings("ignore:The default load_merged_cells")  # older releases lack the argument
 def test_numbers_that_excel_would_round_are_written_as_text(desk: Desk) -> None:
     row = {"short": 999_999_999_999_999, "long": 4_111_111_111_111_111, "mole": 6.022e23}
     desk("Table.Write", "t.xlsx", [row])

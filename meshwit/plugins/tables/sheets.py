@@ -71,8 +71,8 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: ValueFormat, *, head
         height = 0
         for name in [sheet] if sheet else visible or book.sheet_names:
             refuse_sparse_sheet(file, book.sheet_names.index(name), what)
-            read = book.get_sheet_by_name(name)
-            found, merged = _filled_rows(read), read.merged_cell_ranges or []
+            read, merged = _load_sheet(book, name)
+            found = _filled_rows(read)
             height = 0 if read.end is None else read.end[0] + 1
             if found:
                 if not sheet and len(visible) > 1:
@@ -90,6 +90,18 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: ValueFormat, *, head
         has_gaps = len(found) < height or any(None in row.cells for row in found)
         warn_unread_cells(file, book.sheet_names.index(name), what, tall, has_gaps=has_gaps)
     return table_of([row for row in found if row.line > skip], what, spelling._replace(typed=True), header=header)
+
+
+def _load_sheet(book: Any, name: str) -> tuple[calamine.CalamineSheet, list[tuple[tuple[int, int], tuple[int, int]]]]:
+    """A sheet and its merged ranges, which the library cannot read from `.ods`."""
+    if (unsupported := getattr(calamine, "MergedCellsNotSupported", None)) is None:  # before python-calamine 0.12
+        sheet = book.get_sheet_by_name(name)
+    else:
+        try:
+            sheet = book.get_sheet_by_name(name, load_merged_cells=True)
+        except unsupported:
+            return book.get_sheet_by_name(name, load_merged_cells=False), []
+    return sheet, sheet.merged_cell_ranges or []
 
 
 def _filled_rows(sheet: calamine.CalamineSheet) -> list[Row]:
