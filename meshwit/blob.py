@@ -25,6 +25,10 @@ class BlobSource(Protocol):
         """Store a copy of a file and return its handle. `name` is its display name. Raises OSError."""
         ...
 
+    def put_open(self, file: BinaryIO, size_max: int) -> Blob:
+        """Store the first bytes of an open file, which may be growing. Raises OSError."""
+        ...
+
     def name(self, blob: Blob) -> str:
         """The display name of the file last stored with these bytes; empty if unknown here."""
         ...

@@ -12,14 +12,14 @@ import itertools
 import os
 import shutil
 import stat
-import uuid
 from collections.abc import Mapping
 from pathlib import Path
 
 from meshwit.blob import BlobSource
+from meshwit.programs.folder_listing import staging_name
 from meshwit.programs.messages import Entries, EntryKind, PathEntry, content_size, open_content
-from meshwit.programs.paths import below, link_destination, parents, shown, starts_with
-from meshwit.programs.snapshots import is_current
+from meshwit.programs.paths import below, have_same_start, link_destination, parents, shown
+from meshwit.programs.snapshots import FOLDER_LOCK, is_current
 from meshwit.system import SYSTEM
 
 
@@ -53,8 +53,9 @@ class ChangeSet:
         for path, entry in changes:
             self._check(path, entry)
         try:
-            with self._undo:
+            with contextlib.ExitStack() as locks, self._undo:
                 staged = [(path, entry, self._stage(path, entry)) for path, entry in changes]
+                locks.enter_context(FOLDER_LOCK)  # released after an undo
                 for path, entry, file in staged:
                     if file is not None:
                         self._commit(path, entry, file)
@@ -67,8 +68,9 @@ class ChangeSet:
         for file in self._hidden:
             with contextlib.suppress(OSError):
                 file.unlink()
-        for path, entry in reversed(changes):
-            self._finish_folder(path, entry)
+        with FOLDER_LOCK:
+            for path, entry in reversed(changes):
+                self._finish_folder(path, entry)
         self._taken.update(path for path, entry in changes if entry.kind in (EntryKind.FILE, EntryKind.LINK))
         return self._conflicts
 
@@ -182,7 +184,7 @@ class ChangeSet:
         self._undo.callback(_restore, backup, file)
 
     def _hidden_beside(self, path: bytes) -> Path:
-        self._hidden.append(below(self._folder, path).with_name(f".{uuid.uuid4().hex}.part"))
+        self._hidden.append(below(self._folder, path).with_name(staging_name()))
         return self._hidden[-1]
 
     def _conflict_name(self, file: Path) -> Path:
@@ -211,4 +213,4 @@ def _has_content(file: Path, status: os.stat_result, entry: PathEntry, store: Bl
     if entry.content is None or content_size(entry.content) != status.st_size:
         return False
     with file.open("rb") as old, open_content(entry.content, store) as new:
-        return starts_with(old, new)
+        return have_same_start(old, new, status.st_size)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import stat
+import uuid
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -25,8 +27,14 @@ FOLDERS_MAX: Final = 300
 LISTED_MAX: Final = 100_000
 CACHE_FOLDER: Final = "__pycache__"
 """Neither sent nor returned: every Python program would change the same files."""
+_STAGING_NAME: Final = re.compile(r"\.[0-9a-f]{32}\.part")
 
 Listing: TypeAlias = dict[str, os.stat_result]
+
+
+def staging_name() -> str:
+    """A new name for a temporary file that listings leave out."""
+    return f".{uuid.uuid4().hex}.part"
 
 
 class SmallFiles(NamedTuple):
@@ -59,7 +67,9 @@ class FolderListing:
         with os.scandir(self._folder / path) as entries:
             for entry in entries:
                 name = prefix + entry.name
-                if entry.name != CACHE_FOLDER and not self.is_ignored(name + "/" * entry.is_dir(follow_symlinks=False)):
+                if entry.name == CACHE_FOLDER or _STAGING_NAME.fullmatch(entry.name):
+                    continue
+                if not self.is_ignored(name + "/" * entry.is_dir(follow_symlinks=False)):
                     with contextlib.suppress(FileNotFoundError):
                         found[name] = entry.stat(follow_symlinks=False)
         return dict(sorted(found.items()))

@@ -40,9 +40,8 @@ def shown(path: bytes) -> str:
     return path.decode(errors="backslashreplace")
 
 
-def starts_with(file: BinaryIO, prefix: BinaryIO) -> bool:
-    """Compare two files until `prefix` ends."""
-    while chunk := prefix.read(_CHUNK_BYTES):
-        if file.read(len(chunk)) != chunk:
-            return False
-    return True
+def have_same_start(file: BinaryIO, other: BinaryIO, size: int) -> bool:
+    """True if both files have at least `size` bytes, and these are equal."""
+    while size and (chunk := other.read(min(size, _CHUNK_BYTES))) and file.read(len(chunk)) == chunk:
+        size -= len(chunk)
+    return not size

@@ -20,7 +20,7 @@ from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.programs.paths import below, shown
-from meshwit.programs.snapshots import LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
+from meshwit.programs.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 
 SENT_BYTES_MAX: Final = 2 * 10**9
 """For one access. A call that needs more runs where the data is."""
@@ -49,7 +49,7 @@ class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
 
 
 class Read(msgspec.Struct, frozen=True, tag=1):
-    """Asks for the contents of described files."""
+    """Asks for the current state and contents of described files."""
 
     entries: Entries
 
@@ -97,7 +97,8 @@ class ServedFolder:
         """Never raises."""
         try:
             if isinstance(query, Describe):
-                return self._describe(query)
+                with FOLDER_LOCK:
+                    return self._describe(query)
             return self._read(query) if isinstance(query, Read) else self._commit(query)
         except NotPortableError as reason:
             return FolderAnswer(refusal=shown(os.fsencode(f"it {reason}")))
@@ -126,10 +127,10 @@ class ServedFolder:
     def _read(self, query: Read) -> FolderAnswer:
         self._reader = self._reader or FolderSnapshot(self._folder, self._store, with_small_files=False)
         found = self._reader.entries(self._checked(list(query.entries)), (), ContentPacker(self._store))
-        for path, described in query.entries.items():
-            if path not in found or found[path].version != described.version:
+        for path in query.entries:
+            if path not in found or found[path].kind not in (EntryKind.FILE, EntryKind.ABSENT):
                 raise NotPortableError(f"found {shown(path)} changing")
-        return FolderAnswer({path: each for path, each in found.items() if each.kind is EntryKind.FILE})
+        return FolderAnswer({path: found[path] for path in query.entries})
 
     def _commit(self, query: Commit) -> FolderAnswer:
         with self._committing:

@@ -18,7 +18,7 @@ from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
@@ -34,6 +34,9 @@ LAYER_PARTS: Final = 8
 """Larger files are grouped by extension, so that an edited script or new outputs do not resend the inputs."""
 SIBLINGS_MAX: Final = 32
 """`beam` also names `beam.inp` and `beam.msh`, unless there are more such files than this."""
+FOLDER_LOCK: Final = threading.RLock()
+"""Held to put a run's changes in place, and to list or open files, so that nobody sees half of a change. Changes only
+replace or extend files, so the bytes that an open file had can be read without it."""
 
 
 class NotPortableError(Exception):
@@ -192,13 +195,13 @@ class FolderSnapshot:
         listing: Listing = {}
         size, packer = 0, self._packer()
         try:
-            for path, status in self._matches(pattern):
-                size += 0 if path in listing else status.st_size
-                listing[path] = status
-                if len(listing) > LAYER_FILES_MAX or size > LAYER_BYTES_MAX:
-                    return (
-                        f"uses {pattern}, which has more than {LAYER_FILES_MAX:,} files or {size_text(LAYER_BYTES_MAX)}"
-                    )
+            with FOLDER_LOCK:
+                for path, status in self._matches(pattern):
+                    size += 0 if path in listing else status.st_size
+                    listing[path] = status
+                    if len(listing) > LAYER_FILES_MAX or size > LAYER_BYTES_MAX:
+                        limit = f"{LAYER_FILES_MAX:,} files or {size_text(LAYER_BYTES_MAX)}"
+                        return f"uses {pattern}, which has more than {limit}"
             listing.pop(".", None)
             entries = {
                 key: self._entry(path, status, packer)
@@ -239,19 +242,33 @@ class FolderSnapshot:
             return PathEntry(EntryKind.LINK, self._link(path)[0], mode, *version)
         if not stat.S_ISREG(status.st_mode):
             raise NotPortableError(f"uses {path}, which is not a regular file")
-        if packer and packer.reserve(status.st_size):
-            return PathEntry(EntryKind.FILE, (self._folder / path).read_bytes(), mode, *version)
-        return PathEntry(
-            EntryKind.FILE, None if self._local or not packer else self._blob(path, version), mode, *version
-        )
+        is_inline = packer is not None and packer.reserve(status.st_size)
+        if not is_inline and (self._local or not packer):
+            return PathEntry(EntryKind.FILE, None, mode, *version)
+        return self._read_file(path, status.st_size if is_inline else -1)
 
-    def _blob(self, path: str, version: tuple[int, int]) -> StoredContent:
+    def _read_file(self, path: str, inline_bytes_max: int) -> PathEntry:
+        """A file with the version that its content has, which may be newer than the one that was listed."""
+        with contextlib.ExitStack() as stack:
+            with FOLDER_LOCK:
+                try:
+                    file = stack.enter_context((self._folder / path).open("rb"))
+                except FileNotFoundError:
+                    return PathEntry(EntryKind.ABSENT)
+                status = os.fstat(file.fileno())
+            version = status.st_size, status.st_mtime_ns
+            content = (
+                file.read(status.st_size) if status.st_size <= inline_bytes_max else self._blob(path, file, version)
+            )
+        return PathEntry(EntryKind.FILE, content, status.st_mode & 0o777, *version)
+
+    def _blob(self, path: str, file: BinaryIO, version: tuple[int, int]) -> StoredContent:
         assert self._store is not None
         with self._lock:
             with contextlib.suppress(KeyError, FileNotFoundError):  # new, or evicted since
                 self._store.path(self._blobs[path, *version].bind(self._store))
                 return self._blobs[path, *version]
-            blob = self._blobs[path, *version] = stored(self._store.put_file(self._folder / path))
+            blob = self._blobs[path, *version] = stored(self._store.put_open(file, version[0]))
             return blob
 
 

@@ -22,7 +22,7 @@ import msgspec
 from meshwit.blob import BlobSource
 from meshwit.programs.folder_listing import CACHE_FOLDER
 from meshwit.programs.messages import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
-from meshwit.programs.paths import below, shown, starts_with
+from meshwit.programs.paths import below, have_same_start, shown
 from meshwit.system import SYSTEM
 
 IDLE_S: Final = 10.0
@@ -204,16 +204,17 @@ class Workspace:
         before = placed.entry if placed and placed.entry.kind is EntryKind.FILE else None
         if placed and before and placed.stamp[0] == status.st_mode:
             mode = before.mode  # this system may have fewer permissions than the caller's
-            with file.open("rb") as new, self._original(path, before) as old:
-                is_extended = starts_with(new, old) and new.tell() == before.size
+            size = placed.stamp[1]  # an original on this device may have changed before and after it was copied
+            with contextlib.suppress(FileNotFoundError), file.open("rb") as new, self._original(path, before) as old:
+                is_extended = have_same_start(new, old, size)
                 if is_extended and (status.st_size, status.st_mtime_ns) == placed.stamp[1:3]:
                     return None
-                new.seek(max(0, before.size - 1))
-                ends_line = new.read(min(1, before.size)) in (b"\n", b"" if appends else None)
-                if is_extended and status.st_size > before.size and (appends or (ends_line and not rewrites)):
+                new.seek(max(0, size - 1))
+                ends_line = new.read(min(1, size)) in (b"\n", b"" if appends else None)
+                if is_extended and status.st_size > size and (appends or (ends_line and not rewrites)):
                     with (rest := self.private / "appended").open("wb") as copy:
                         shutil.copyfileobj(new, copy)
-                    return PathEntry(EntryKind.APPENDED, packer.file(rest, status.st_size - before.size), mode)
+                    return PathEntry(EntryKind.APPENDED, packer.file(rest, status.st_size - size), mode)
         is_recent = self._began_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= time.time_ns() + _CLOCK_SLACK_NS
         kind = EntryKind.APPENDED if appends and before is None else EntryKind.FILE
         return PathEntry(kind, packer.file(file, status.st_size), mode, 0, 0 if is_recent else status.st_mtime_ns)

@@ -163,3 +163,12 @@ def test_a_rewritten_file_that_grew_is_not_appended_to(runs):
     for finish in [runs.start("seq 3 > list") for _ in range(2)]:
         finish()
     assert runs.shell.files() == {"list": b"1\n2\n3\n"}
+
+
+def test_runs_append_to_a_large_file_that_they_copy_from_the_folder(runs):
+    runs.shell("seq 300000 > big")
+    runs.folder = CallerFolder(runs.shell.folder, runs.store, os.environ, local=True)
+    other = runs.folder.prepare("echo b | tee -a big", (), CommandOptions())
+    runs.start("echo a | tee -a big")()
+    assert not runs.folder.finish(other, execute(other.packed, runs.host)[1], "2")[1]
+    runs.shell("(seq 300000; echo a; echo b) | cmp - big")

@@ -16,6 +16,7 @@ import queue
 import secrets
 import shutil
 import stat
+import sys
 import tempfile
 import threading
 import time
@@ -84,16 +85,24 @@ class BlobStore:
 
     def put_file(self, path: Path, media_type: str = DEFAULT_MEDIA_TYPE, name: str = "") -> Blob:
         """Store a copy of a file, with an optional display name. Raises OSError."""
-        digest = hashlib.blake2b(digest_size=32)
-        size = 0
-        for chunk in _chunks(path):
-            digest.update(chunk)
-            size += len(chunk)
-        blob = self._keep(self.bind(digest.hexdigest(), size, media_type), _chunks(path))
+        with path.open("rb", buffering=0) as file:
+            blob = self.put_open(file, sys.maxsize, media_type)
         if name and name != self.name(blob):
             with contextlib.suppress(OSError):  # it only makes messages clearer
                 self._name_path(blob.hash).write_text(name, encoding="utf-8", errors="replace")
         return blob
+
+    def put_open(self, file: BinaryIO, size_max: int, media_type: str = DEFAULT_MEDIA_TYPE) -> Blob:
+        """Store the first bytes of an open file, which may be growing. Raises OSError, also if they change."""
+        before = _version(file)
+        hash, size = _hash_prefix(file, size_max)
+
+        def checked_chunks() -> Iterator[bytes]:
+            yield from _chunks(file, size)
+            if _version(file) != before and _hash_prefix(file, size) != (hash, size):
+                raise OSError(f"{file.name} was rewritten while it was read")
+
+        return self._keep(self.bind(hash, size, media_type), checked_chunks())
 
     def put_written(self, write: Callable[[Path], None]) -> Blob:
         """Store the file that a function writes, without copying it. Raises OSError."""
@@ -330,10 +339,22 @@ def _remove(path: Path, owner: int) -> None:
             path.unlink()
 
 
-def _chunks(path: Path) -> Iterator[bytes]:
-    with path.open("rb") as file:
-        while chunk := file.read(_CHUNK_BYTES):
-            yield chunk
+def _version(file: BinaryIO) -> tuple[int, int]:
+    status = os.fstat(file.fileno())
+    return status.st_size, status.st_mtime_ns
+
+
+def _hash_prefix(file: BinaryIO, size_max: int) -> tuple[str, int]:
+    digest = hashlib.blake2b(digest_size=32)
+    for chunk in _chunks(file, size_max):
+        digest.update(chunk)
+    return digest.hexdigest(), file.tell()
+
+
+def _chunks(file: BinaryIO, size_max: int) -> Iterator[bytes]:
+    file.seek(0)
+    while chunk := file.read(min(_CHUNK_BYTES, size_max - file.tell())):
+        yield chunk
 
 
 class FileLinker:

@@ -118,6 +118,8 @@ class FolderMirror:
 
     def _take(self, described: Entries) -> None:
         entries = self._workspace.outdated(described)
+        for path in self._appended & self.written:  # may be open, and look unchanged until its buffer is flushed
+            entries.pop(path, None)
         wanted: Entries = {}
         size = 0
         files = [(path, each) for path, each in entries.items() if each.content is None]
