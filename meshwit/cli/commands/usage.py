@@ -14,6 +14,7 @@ from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.errors import CommandError
+from meshwit.files.formula_guard import escape_formula
 from meshwit.peer.control.views import UsageField, UsageQuery
 
 app = CommandLine()
@@ -48,7 +49,7 @@ def usage(
         writer = csv.writer(sys.stdout, lineterminator="\n")
         writer.writerow([*labels, *HOURS])
         for row in rows:
-            names = [_as_text(getattr(row, name)) for name in labels]
+            names = [escape_formula(getattr(row, name)) for name in labels]
             writer.writerow([*names, f"{row.device_hours:.6f}", f"{row.weighted_hours:.6f}"])
     elif rows:
         hours = [name.replace("_", " ") for name in HOURS]
@@ -66,8 +67,3 @@ def _day(text: str, option: str) -> date | None:
         return date.fromisoformat(text) if text else None
     except ValueError:
         raise CommandError(f"{option}: `{text}` is not a date", "for example, 2027-03-01") from None
-
-
-def _as_text(cell: str) -> str:
-    """Keep a spreadsheet from reading someone's title as a formula."""
-    return f"'{cell}" if cell.startswith(("=", "+", "-", "@")) else cell

@@ -8,20 +8,16 @@ import decimal
 import io
 import json
 import math
-import re
 from collections import Counter
 from collections.abc import Sequence
 from itertools import chain
 from typing import Any
 
 from meshwit.blob import Blob
+from meshwit.files.formula_guard import escape_formula
 from meshwit.lang.map_names import bare_name
 from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import data_or_text, is_dense_or_sparse
-
-_COMPUTED = re.compile(r"'*[=+\-@\t\r]")
-"""Prefixes that spreadsheets treat as formulas; a leading quote escapes them."""
-_NEGATIVE = re.compile(r"-[0-9]+(?:[.,][0-9]+)?")
 
 
 def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
@@ -99,7 +95,7 @@ def table_text(
     names: Sequence[str], rows: Sequence[Sequence[Any]], separator: str, point: str, *, plain: bool = False
 ) -> str:
     """Format a delimited table with `point` as decimal separator. Formula-like strings are escaped unless `plain`."""
-    guarded = str if plain else _guarded
+    guarded = str if plain else escape_formula
     text = io.StringIO()
     writer = csv.writer(text, delimiter=separator)
     writer.writerow(map(guarded, names))
@@ -129,7 +125,3 @@ def _in_hours(span: datetime.timedelta) -> str:
     """Format as `37:30:00`: spreadsheet durations have no days."""
     hours, rest = divmod(abs(span), datetime.timedelta(hours=1))
     return f"{'-' if span.days < 0 else ''}{hours:02}{text_of(rest)[2:]}"
-
-
-def _guarded(text: str) -> str:
-    return f"'{text}" if _COMPUTED.match(text) and text.strip("- ") and not _NEGATIVE.fullmatch(text) else text
