@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from meshwit.bench.program_requirements import undecided
+from meshwit.bench.program_requirements import PROGRAM, undecided
 from meshwit.bench.requirements import Compare, Every, Has, Not, Requirement, Size, Some, Text, Truth, described
 
 _LEAST: Final = {">=": "", ">": "more than ", "<=": "at most ", "<": "less than ", "==": "", "!=": "anything but "}
+_RELATIONS: Final = {"home": "the device that leads the job", "mine": "one of the owner's devices"}
 
 
 def unmet_conditions(requirement: Requirement, capabilities: Mapping[str, object]) -> list[str]:
@@ -27,18 +28,26 @@ def _missing(requirement: Requirement, capabilities: Mapping[str, object]) -> li
             return [words for part in failed for words in unmet_conditions(part, capabilities)]
         case Some(parts=parts):
             return [" or else ".join(" and ".join(_missing(part, capabilities)) for part in parts)]
+        case Has(name=name) if name in _RELATIONS:
+            return [f"is not {_RELATIONS[name]}"]
+        case Not(part=Has(name=name)) if name in _RELATIONS:
+            return [f"is {_RELATIONS[name]}, which `{requirement}` excludes"]
         case Has(name=name):
-            return [f"lacks {name}"]
+            return [f"lacks {_noun(name)}"]
         case Compare(name=name, symbol=symbol, value=value):
             wanted = f"{_LEAST[symbol]}{value} {_is_or_are(requirement)} required"
-            given = capabilities.get(name)
-            return [f"lacks {name}, {wanted}" if given is None else f"has {name} {described(given, value)}, {wanted}"]
+            given, noun = capabilities.get(name), _noun(name)
+            return [f"lacks {noun}, {wanted}" if given is None else f"has {noun} {described(given, value)}, {wanted}"]
         case Not(part=Has(name=name)):
-            return [f"has {name}, which is not wanted"]
-        case Not(part=Compare(name=name, value=value) as part):
-            return [f"has {name} {described(capabilities.get(name), value)}, {part} is not wanted"]
+            return [f"has {_noun(name)}, which `{requirement}` excludes"]
+        case Not(part=Compare(name=name, value=value)):
+            return [f"has {_noun(name)} {described(capabilities.get(name), value)}, which `{requirement}` excludes"]
         case _:
             return [f"does not meet {requirement}"]
+
+
+def _noun(name: str) -> str:
+    return f"the program {name.removeprefix(PROGRAM)}" if name.startswith(PROGRAM) else name
 
 
 def _is_or_are(comparison: Compare) -> str:

@@ -133,7 +133,7 @@ def _unread(name: str, outcome: Outcome) -> CheckedJob:
 def _left(view: JobView, options: ResultOptions) -> ExitCode:
     if options.as_json:
         print(json.dumps({"state": "no longer following", "id": view.id}))
-    lines = [f"{view.name} continues", *reattach_hints(view.id, result_flags(options))]
+    lines = [f"{view.label} continues", *reattach_hints(view.id, result_flags(options))]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
 
@@ -142,7 +142,7 @@ def wait_for_leader(client: ControlClient, view: JobView) -> JobView:
     """Return the job, first waiting if reconnected devices are about to resume it."""
     until = time.monotonic() + (LED_WITHIN_S if view.state == "held" else RESUMED_WITHIN_S)
     if view.state == "interrupted" and _goes_on_soon(client, view):
-        print(f"{view.name} is interrupted: waiting a moment for it to continue by itself", file=sys.stderr)
+        print(f"{view.label} is interrupted: waiting a moment for it to continue by itself", file=sys.stderr)
     while time.monotonic() < until and _goes_on_soon(client, view):
         time.sleep(0.2)
         view = find_job(view.id, client)
@@ -160,9 +160,9 @@ def no_leader_error(view: JobView) -> CommandError:
     """The error for a job that is interrupted or held: there is nothing to follow."""
     if view.state == "held":
         hint = decide_hint(view) if view.to_decide else until_back(view)
-        return CommandError(f"{view.name} is held: {question(view)}", hint, ExitCode.FAILED)
+        return CommandError(f"{view.label} is held: {question(view)}", hint, ExitCode.FAILED)
     hint = f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
-    return CommandError(f"{view.name} is interrupted: it has no leader", hint, ExitCode.FAILED)
+    return CommandError(f"{view.label} is interrupted: it has no leader", hint, ExitCode.FAILED)
 
 
 def until_back(view: JobView) -> str:

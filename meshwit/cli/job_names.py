@@ -66,6 +66,7 @@ def _fit(job: JobView) -> JobView:
         job,
         id=one_line(job.id, TEXT_CHARS),
         name=shown(job.name),
+        title=one_line(job.title, TEXT_CHARS),
         state=one_line(job.state, 20),
         file=one_line(job.file, TEXT_CHARS),
         leader=shown(job.leader),

@@ -115,11 +115,11 @@ def test_attack_a_program_is_asked_for_its_version_only_with_permission(tmp_path
     def unmet(text, run=run_unconfined):
         return unmet_programs(text, str(tmp_path), run)
 
-    assert (unmet("program.tool"), unmet("program.other")) == ("", "lacks program.other")
+    assert (unmet("program.tool"), unmet("program.other")) == ("", "lacks the program other")
     assert "only for its owner" in unmet("program.tool >= 4", None)
     assert not log.exists()
     assert unmet("program.tool >= 4") == ""
-    assert "has program.tool '4.2'" in unmet("program.tool >= 5")
+    assert "has the program tool '4.2'" in unmet("program.tool >= 5")
     assert log.read_text().split() == ["--version", "-version"], "the answer is cached"
     tool.write_text(script + "5.0.1")
     assert unmet("program.tool >= 5") == ""

@@ -25,8 +25,10 @@ PHONE = {"os": "android", "cpu.cores": 4, "memory": 4 * GIB, "gpu": False, "batt
         ("gpu == true", ["has gpu false, true is required"]),
         ("site == 'berlin'", ["lacks site, 'berlin' is required"]),
         ("os != 'android'", ["has os 'android', anything but 'android' is required"]),
-        ("not battery", ["has battery, which is not wanted"]),
-        ("not os == 'android'", ["has os 'android', os == 'android' is not wanted"]),
+        ("not battery", ["has battery, which `not battery` excludes"]),
+        ("not home", ["is the device that leads the job, which `not home` excludes"]),
+        ("mine", ["is not one of the owner's devices"]),
+        ("not os == 'android'", ["has os 'android', which `not os == 'android'` excludes"]),
         ("not (battery and os)", ["does not meet not (battery and os)"]),
         ("gpu and cpu.cores >= 2 and arch", ["lacks gpu", "lacks arch"]),
         ("gpu and arch or cpu.cores >= 8", ["lacks gpu and lacks arch or else has cpu.cores 4, 8 are required"]),
@@ -35,7 +37,7 @@ PHONE = {"os": "android", "cpu.cores": 4, "memory": 4 * GIB, "gpu": False, "batt
     ],
 )
 def test_words(text, words):
-    assert unmet_conditions(parse_requirement(text), PHONE) == words
+    assert unmet_conditions(parse_requirement(text), PHONE | {"home": True}) == words
 
 
 @given(

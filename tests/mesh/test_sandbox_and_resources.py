@@ -169,7 +169,10 @@ show(*map(where, ["sandbox and bash>=3", "mine and bash", "bash>=99", "no-such-t
 """
     confined, own, too_old, missing = shown(start(pair[0], text))
     assert (confined, own) == (tier, None)
-    assert too_old.count("has program.bash") == missing.count("lacks program.no-such-tool") == 2, (too_old, missing)
+    assert too_old.count("has the program bash") == missing.count("lacks the program no-such-tool") == 2, (
+        too_old,
+        missing,
+    )
 
 
 def test_each_task_has_its_own_gpu_or_licence(pair):

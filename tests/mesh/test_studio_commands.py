@@ -53,8 +53,9 @@ def test_two_people_share_a_mesh(tmp_path):
         assert "value" in member.tell("resume", job, "--items", "0-1")
 
         nightly = member.tell("run", str(script), "--at", LATER, "--every", "mon-fri").strip()
+        member.tell("queue", nightly, "--title", "nightly")
         assert "every mon,tue,wed,thu,fri at 03:00 Asia/Tokyo" in admin.tell("status", nightly)
-        admin.tell("cancel", nightly)
+        assert "nightly is no longer scheduled" in admin.run("cancel", nightly).stderr
         refused = member.run("run", str(script), "--at", "25:00")
         assert refused.returncode and "is not a time" in refused.stderr
         assert member.tell("device", "--hours", "sat,sun", "--cores", "1").splitlines()[1].split()[1:4] == [

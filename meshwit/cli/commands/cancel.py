@@ -22,7 +22,7 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         if meant.state not in UNFINISHED:
-            raise CommandError(f"{meant.name} has ended: it is {meant.state}", f"see: meshwit result {meant.id}")
+            raise CommandError(f"{meant.label} has ended: it is {meant.state}", f"see: meshwit result {meant.id}")
         client.cancel_job(meant.id)
         warn_if_isolated(client, meant)
         if any(each.name == meant.submitter and each.state == "dead" for each in client.peers()):
@@ -31,6 +31,6 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
     if as_json:
         print(json.dumps({"cancelled": meant.name, "id": meant.id}))
     elif meant.state == "scheduled":
-        print(f"{meant.name} is no longer scheduled", file=sys.stderr)
+        print(f"{meant.label} is no longer scheduled", file=sys.stderr)
     else:
-        print(f"{meant.name} is cancelled; its results so far: meshwit result {meant.id}", file=sys.stderr)
+        print(f"{meant.label} is cancelled; its results so far: meshwit result {meant.id}", file=sys.stderr)

@@ -20,12 +20,12 @@ def pause(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None)
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         if meant.state == "paused":
-            raise CommandError(f"{meant.name} is already paused", f"continue it: meshwit resume {meant.id}")
+            raise CommandError(f"{meant.label} is already paused", f"continue it: meshwit resume {meant.id}")
         if meant.state != "running":
-            raise CommandError(f"{meant.name} is not running: it is {meant.state}")
+            raise CommandError(f"{meant.label} is not running: it is {meant.state}")
         client.pause_job(meant.id)
         warn_if_isolated(client, meant)
     if as_json:
         print(json.dumps({"paused": meant.name, "id": meant.id}))
     else:
-        print(f"{meant.name} is paused; continue it: meshwit resume {meant.id}", file=sys.stderr)
+        print(f"{meant.label} is paused; continue it: meshwit resume {meant.id}", file=sys.stderr)

@@ -39,7 +39,7 @@ def result(
         if meant.state in UNFINISHED and not wait:
             far = f": {meant.done:,} of {meant.total:,} items" if meant.total else ""
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"
-            raise CommandError(f"{meant.name} has not ended{far}", hint, ExitCode.FAILED)
+            raise CommandError(f"{meant.label} has not ended{far}", hint, ExitCode.FAILED)
         options = ResultOptions(tuple(only or ()), out, as_json, quiet=quiet)
         code = follow_attached(client, meant, options, home, ambiguity=ambiguity)
     raise click.exceptions.Exit(code)

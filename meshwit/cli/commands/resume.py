@@ -51,7 +51,7 @@ def resume(
         decision = True if again else False if skip else None
         _check(meant, decision)
         if items and meant.state in UNFINISHED:
-            raise CommandError(f"--items needs a job that has ended, and {meant.name} is {meant.state}")
+            raise CommandError(f"--items needs a job that has ended, and {meant.label} is {meant.state}")
         if meant.state == "paused":
             code = _go_on(client, meant, as_json)
         else:
@@ -68,15 +68,15 @@ def _go_on(client: ControlClient, job: JobView, as_json: bool) -> ExitCode:
     if as_json:
         print(json.dumps({"resumed": job.name, "id": job.id}))
     else:
-        print(f"{job.name} continues; follow it: meshwit attach {job.id}", file=sys.stderr)
+        print(f"{job.label} continues; follow it: meshwit attach {job.id}", file=sys.stderr)
     return ExitCode.COMPLETED
 
 
 def _check(job: JobView, decision: bool | None) -> None:
     """Raises CommandError if the job cannot be continued like this."""
     if job.state == "running":
-        raise CommandError(f"{job.name} is already running", f"follow it: meshwit attach {job.id}")
+        raise CommandError(f"{job.label} is already running", f"follow it: meshwit attach {job.id}")
     if job.to_decide and decision is None:
-        raise CommandError(f"{job.name} is waiting for a decision: {question(job)}", decide_hint(job))
+        raise CommandError(f"{job.label} is waiting for a decision: {question(job)}", decide_hint(job))
     if job.state == "paused" and decision is not None:
-        raise CommandError(f"{job.name} is only paused: there is nothing to decide", f"meshwit resume {job.id}")
+        raise CommandError(f"{job.label} is only paused: there is nothing to decide", f"meshwit resume {job.id}")

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from meshwit.client import console
 from meshwit.client.connection.control_client import first_peer
@@ -18,6 +18,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.views import PeerView
 from meshwit.plugins.blender.blend_file import find_strings, version_of
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
 from meshwit.plugins.blender.installations import blender_capabilities, blender_for, installed_blenders
@@ -35,6 +36,9 @@ from meshwit.plugins.blender.scene_types import ScenePlanValue
 from meshwit.plugins.blender.scenes import planned
 from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_scene, store_whole
 from meshwit.plugins.blender.version_choice import Version, requirement, versions_for, versions_in
+
+_RESTING: Final = "(resting)"
+"""Key of the reason why a device takes no work now; no capability can have this name."""
 
 
 class FoundScene(NamedTuple):
@@ -58,6 +62,13 @@ class FoundScene(NamedTuple):
         """Names of devices with one of these versions; with `own`, only those with the same owner."""
         found = [name for name, each in self.devices.items() if not set(versions_in(each)).isdisjoint(versions)]
         return [name for name in found if self.devices[name].get("mine")] if own else found
+
+    def availability(self, names: Sequence[str]) -> tuple[int, str]:
+        """How many of these devices take work now, and a line that says so."""
+        resting = {name: reason for name in names if (reason := self.devices[name].get(_RESTING))}
+        working = [name for name in names if name not in resting]
+        start = f"rendering on {', '.join(working)}" if working else "no device can render now"
+        return len(working), start + "".join(f"; not on {name}: {reason}" for name, reason in resting.items())
 
 
 def find_scene(
@@ -176,8 +187,16 @@ def _devices(executor: Executor) -> dict[str, Mapping[str, object]]:
     peer = None if executor.here else first_peer()
     if peer is None:
         return {"this device": (blender_capabilities() or {}) | {"mine": True}}
-    peers = [each for each in peer.peers() if each.state == "alive"]
-    return {each.name: each.capabilities | {"mine": each.own or each.me} for each in peers}
+    return devices_of(peer.peers())
+
+
+def devices_of(members: Sequence[PeerView]) -> dict[str, Mapping[str, object]]:
+    """The live members, as `FoundScene.devices`. A device that rests still works for its own jobs."""
+    peers = [each for each in members if each.state == "alive"]
+    return {
+        each.name: each.capabilities | {"mine": each.own or each.me, _RESTING: "" if each.me else each.resting}
+        for each in peers
+    }
 
 
 def result_of(future: Any) -> Any:

@@ -57,13 +57,14 @@ def render_scene(
                 raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
             versions = found.versions if fast else found.versions[:1]
             devices = found.devices_with(versions, own=runs_scripts)
-            console.say(f"rendering on {', '.join(devices)}")
+            working, summary = found.availability(devices)
+            console.say(summary)
             exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
             settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
             needed = requirement(versions, plan.needs)
             work = Work(
                 found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
-                f"mine and ({needed})" if runs_scripts else needed, again, every, cut, len(devices),
+                f"mine and ({needed})" if runs_scripts else needed, again, every, cut, working or len(devices),
             )  # fmt: skip
             make = None if executor.here else partial(frames_of_job, work, queue=queue)
             by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads

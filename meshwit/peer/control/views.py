@@ -56,6 +56,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         route: how this peer reaches it: `local`, `direct` or `relayed`; empty without a link.
         relay: name of the member that relays.
         bytes_in, bytes_out: received and sent over the current link.
+        resting: why it takes no work from other devices now; empty if it does.
     """
 
     id: str = ""
@@ -91,6 +92,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     relay: str = ""
     bytes_in: int = 0
     bytes_out: int = 0
+    resting: str = ""
 
 
 class PersonDevice(msgspec.Struct, frozen=True):
@@ -386,6 +388,11 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     waiting: str = ""
     starts_at: float | None = None
     note: str = ""
+
+    @property
+    def label(self) -> str:
+        """What messages call it: its title, or else its name."""
+        return self.title or self.name
 
 
 class DeviceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

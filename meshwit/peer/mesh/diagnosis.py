@@ -121,7 +121,7 @@ def diagnose_network(observed: Observations) -> list[Finding]:
         *_others(observed),
         *diagnose_reach(
             observed.network,
-            reachable_addresses(observed.interfaces),
+            reachable_addresses(each for each in observed.interfaces if each.kind is not InterfaceKind.LOOPBACK),
             observed.port or DEFAULT_PORT,
             is_alone=observed.peers_alive <= 1 and not observed.seen,
         ),
@@ -200,6 +200,9 @@ def _interfaces(observed: Observations) -> Iterator[Finding]:
         yield Finding(
             state="fail", what=f"interfaces: none is named as {VARIABLE} says", why=listed, do=f"correct {VARIABLE}"
         )
+    elif not kinds & {InterfaceKind.REAL, InterfaceKind.SWITCH} and _has_link_to_other_device(observed):
+        names = ", ".join([*(each.name for each in used), *vpn])
+        yield Finding(what=f"interfaces: only virtual ones ({names}), which reach the linked members")
     elif not used or kinds == {InterfaceKind.LOOPBACK}:
         why = (
             f"only a VPN is up ({', '.join(vpn)}), and it carries no multicast"
@@ -228,6 +231,12 @@ def _interfaces(observed: Observations) -> Iterator[Finding]:
         )
 
 
+def _has_link_to_other_device(observed: Observations) -> bool:
+    hosts = (each.address.rpartition(":")[0].strip("[]") for each in observed.peers if each.route)
+    own = {host for each in observed.interfaces for host in each.hosts}
+    return any(host and host not in own for host in hosts)
+
+
 def _multicast(observed: Observations) -> Iterator[Finding]:
     for host, reason in observed.multicast.items():
         if reason:
@@ -245,7 +254,7 @@ def _multicast(observed: Observations) -> Iterator[Finding]:
             why=observed.discovery_fault,
             do="name a peer: meshwit up --peer HOST",
         )
-    if observed.multicast and not any(observed.multicast.values()) and not observed.discovery_fault:
+    if leads and observed.multicast and not any(observed.multicast.values()) and not observed.discovery_fault:
         yield Finding(what=f"multicast: works on {', '.join(observed.multicast)}")
 
 
@@ -304,7 +313,9 @@ def _others(observed: Observations) -> Iterator[Finding]:
             why=(
                 "no peer is running near here, or multicast is lost on the way: guest networks, some access "
                 "points and switches, and devices in another subnet"
-            ),
+            )
+            if alone
+            else "the members were found by their addresses",
             do="on the other device: meshwit up, then meshwit doctor; or name this one there: meshwit up --peer HOST"
             if alone
             else "",

@@ -91,6 +91,7 @@ def _view(one: KnownPeer, share: float, own_version: str, own_controllers: Mappi
         view = msgspec.structs.replace(
             view, free_slots=load.free_slots, busy_cores=load.busy_cores, battery=load.battery,
             plugged_in=load.plugged_in, temperature_c=load.temperature_c, jobs=load.jobs, load_known=load.load_known,
+            resting=load.resting,
         )  # fmt: skip
     return msgspec.structs.replace(view, note=_note(one, view, own_version, own_controllers))
 

@@ -38,11 +38,13 @@ def explain_silence(addresses: Sequence[Address], issuer: str, port: int, *, has
 
 def diagnose_reach(network: NetworkView, hosts: Sequence[str], port: int, *, is_alone: bool) -> Iterator[Finding]:
     """Findings on whether other sites can dial this device; `hosts` are the addresses of its interfaces."""
-    if network.mapping_error:
+    if network.mapping_error and network.proven:
+        yield Finding(what="port mapping: failed, but is not needed", why=network.mapping_error)
+    elif network.mapping_error:
         do = f"enable UPnP on the router, or forward TCP port {port} and use --public-address"
         yield Finding(state="warn", what="port mapping: no port is open", why=network.mapping_error, do=do)
     if network.proven:
-        yield Finding(what=f"other networks: reach this device at {', '.join(network.proven)}")
+        yield Finding(what=f"other networks: they reach this device at {', '.join(network.proven)}")
     elif network.public and network.checked:
         yield Finding(
             state="warn",
@@ -55,7 +57,10 @@ def diagnose_reach(network: NetworkView, hosts: Sequence[str], port: int, *, is_
     elif network.checked:
         cause = "a firewall" if set(network.outside) <= set(hosts) else "NAT"
         seen = ", ".join(network.outside)
-        yield Finding(what=f"other networks: see this device as {seen}, and {cause} blocks incoming connections")
+        yield Finding(
+            what=f"other networks: they see this device as {seen}, and {cause} blocks incoming connections",
+            why="its links to them are those that it opens itself, directly or through a relay",
+        )
     elif is_alone and hosts and not any("." in host for host in routable(hosts)):
         yield Finding(
             state="warn",

@@ -48,7 +48,7 @@ def with_waiting(jobs: Sequence[JobView], slots_max: Mapping[str, int], busy_slo
             if not job.interactive and any(each.slots for each in ahead):
                 more = f" and {count_text(len(ahead) - 1, 'other job')}" if len(ahead) > 1 else ""
                 reason, wait_s = (
-                    f"behind {ahead[-1].title or ahead[-1].name}{more} of {job.owner}",
+                    f"behind {ahead[-1].label}{more} of {job.owner}",
                     _drain_s(ahead, earlier_s),
                 )
             elif limit and used >= limit:

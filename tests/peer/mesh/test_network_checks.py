@@ -14,6 +14,7 @@ import pytest
 
 from meshwit.model.ids import mesh_id
 from meshwit.peer.control.api import Finding, MeshView, PeerView
+from meshwit.peer.control.views import NetworkView
 from meshwit.peer.mesh.diagnosis import CLOCK_MIN_S, DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
@@ -240,3 +241,16 @@ def test_a_taken_default_port_is_noticed(tmp_path):
 def test_a_narrow_path_is_named_if_a_lost_member_answers(alive, mesh, is_named):
     observed = changed(lost=("den",), peers_alive=alive, seen=seen(DialOutcome.ANSWERED, mesh))
     assert any("MTU" in each.why for each in troubles(observed)) is is_named
+
+
+@pytest.mark.parametrize("interfaces", [(LOOPBACK, VPN), (DOCKER,)])
+def test_no_finding_denies_a_link_that_exists(interfaces):
+    peers = (PeerView(name="den", route="direct", address="10.9.0.3:7723"),)
+    network = NetworkView(proven=["10.9.0.2:7723"], mapping_error="no router answers")
+    observed = changed(interfaces=interfaces, peers=peers, network=network)
+    assert troubles(observed) == [] and "no peer is running" not in str(diagnose_network(observed))
+
+
+def test_a_device_without_a_network_has_neither_nat_nor_multicast():
+    report = str(diagnose_network(changed(interfaces=(LOOPBACK,), multicast={"127.0.0.1": ""}, peers_alive=1)))
+    assert "none leads" in report and "NAT" not in report and "multicast: works" not in report
