@@ -176,7 +176,7 @@ class Parts:
             self._names_of,
             lambda: self.access.entry_addresses(),
             self._pending.changed,
-            self.persons.admitted,
+            self._admitted_as_own,
             lambda: self.policy.table.assigned,
         )
         self.benchmark_service = BenchmarkService(
@@ -356,6 +356,11 @@ class Parts:
     def name_of(self, peer: PeerId) -> str:
         """Display name of a peer."""
         return self.policy.name_of(peer)
+
+    def _admitted_as_own(self, device: PeerId, inviter: PeerId) -> None:
+        self.persons.admitted(device, inviter)
+        self.policy.record_sponsor(device, inviter, time.time())
+        self.spawn(self.bulletin.flush())
 
     def _known_name(self, peer: PeerId) -> str:
         entry = self.book.peers.get(peer)  # of a member that is away

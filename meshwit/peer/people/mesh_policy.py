@@ -12,10 +12,11 @@ from meshwit.model.ids import MeshId, PeerId
 from meshwit.model.job_options import PRIORITY_MAX, TITLE_CHARS_MAX, JobTicket
 from meshwit.model.records import Record, Verifier
 from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
+from meshwit.peer.people.sponsors import SPONSOR, group_devices
 from meshwit.peer.policy.job_policy import JobPolicy, Person
-from meshwit.peer.policy.roles import MeshRole
+from meshwit.peer.policy.roles import MeshRole, Right
 from meshwit.peer.trust import role_table
-from meshwit.peer.trust.certificates import Chain, chain_error, decode_chain
+from meshwit.peer.trust.certificates import CertificateKind, Chain, chain_error, decode_chain, expelled_in
 from meshwit.peer.trust.role_table import RoleTable
 
 DEVICE: Final = "device"
@@ -55,6 +56,7 @@ class MeshPolicy(JobPolicy):
         chains: the valid certificates of all devices that this peer has heard of.
         devices: the records of those that use the bulletin.
         on_roles: called when roles may have changed.
+        expelled: returns `Membership.expelled`.
     """
 
     def __init__(
@@ -69,6 +71,7 @@ class MeshPolicy(JobPolicy):
         self.chains: dict[PeerId, Chain] = {}
         self.devices: dict[PeerId, DeviceRecord] = {}
         self.on_roles: Callable[[], None] = lambda: None
+        self.expelled: Callable[[], Mapping[PeerId, frozenset[PeerId]]] = dict
         self._replica = replica
         self._mesh = mesh
         self._verify = verify
@@ -78,6 +81,7 @@ class MeshPolicy(JobPolicy):
         self._persons: dict[PeerId, Person] | None = None
         replica.subscribe(DEVICE, self._learn_devices)
         replica.subscribe(role_table.KIND, self._learn_roles)
+        replica.subscribe(SPONSOR, lambda _: self.refresh())
 
     def meet(self, device: PeerId, chain: Chain) -> None:
         """Note a device's certificates, which the caller has verified."""
@@ -105,13 +109,39 @@ class MeshPolicy(JobPolicy):
         """See `JobPolicy`."""
         if self._persons is None:
             owners = self._owners()
-            groups: dict[tuple[str, str], list[PeerId]] = {}
-            for each in {*self.chains, *owners}:
-                groups.setdefault(owners.get(each) or (each, self.name_of(each)), []).append(each)
+            owner_of = {each: owners.get(each) or (each, self.name_of(each)) for each in {*self.chains, *owners}}
+            sponsors = {each: sponsor for each in self.chains if (sponsor := self._sponsor_of(each))}
+            derived = {
+                each for each, chain in self.chains.items()
+                if chain[-1].kind is CertificateKind.SAME_DEVICE or role_table.valid_until(chain)
+            }  # fmt: skip
+            groups = group_devices(owner_of, sponsors, derived)
             self._persons = {}
             for owner, devices in groups.items():
-                self._persons |= dict.fromkeys(devices, Person(*owner, *self.table.share_of(devices)))
+                named = {owners[each] for each in devices if each in owners}  # an absent sponsor's may be unknown
+                shown = owner if owner in named else min(named, default=owner)
+                self._persons |= dict.fromkeys(devices, Person(*shown, *self.table.share_of(devices)))
         return self._persons.get(device) or super().person_of(device)
+
+    def record_sponsor(self, device: PeerId, sponsor: PeerId, now: float) -> None:
+        """Note that this peer admitted a device that another one invited as its own."""
+        if not self.may(sponsor, Right.MANAGE):
+            with contextlib.suppress(ValueError):  # no room
+                self._replica.publish(f"{SPONSOR}:{device}", sponsor, now)
+
+    def _sponsor_of(self, device: PeerId) -> PeerId | None:
+        """Only the device that admitted it is believed, and about others only if it may add devices."""
+        if len(chain := self.chains[device]) < 2 or not self._replica.has(topic := f"{SPONSOR}:{device}"):
+            return None
+        admitter = chain[-2].id
+        sponsor = PeerId(self._replica.read(topic, str).get(admitter, ""))
+        is_believed = sponsor == admitter or self.may(admitter, Right.ADD_OWN_DEVICES)
+        is_exempt = self.may(device, Right.MANAGE) or self.may(sponsor, Right.MANAGE)
+        return sponsor if sponsor in self.chains and is_believed and not is_exempt else None
+
+    def is_expelled(self, device: PeerId) -> bool:
+        """True if a known device was removed from the mesh."""
+        return device in self.chains and expelled_in(self.chains[device], self.expelled()) is not None
 
     def guest_named(self, name: str) -> Person:
         """See `JobPolicy`."""

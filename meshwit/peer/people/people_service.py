@@ -48,6 +48,7 @@ class PeopleService:
         for device, chain in {**listed(), self._me: keeper.membership.chain}.items():
             policy.meet(device, chain)
         keeper.may_expel = self._may_expel
+        policy.expelled = lambda: keeper.membership.expelled
         if policy.devices.get(self._me) != DeviceRecord(keeper.chain):
             with contextlib.suppress(ValueError):  # no room: others then treat this device like an older release
                 bulletin.replica.publish(

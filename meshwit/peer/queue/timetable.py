@@ -147,9 +147,12 @@ class Timetable:
         return device in self._policy.devices and self._policy.may_stand_by(device) and self._stores_jobs(device)
 
     def progress(self, plan: str) -> PlanProgress:
-        """How far a plan has come."""
+        """How far a plan has come. Expelling its submitter cancels the runs that are left."""
         known = max((each.progress for each in self.keepers(plan).values()), default=PlanProgress())
-        is_cancelled = self._policy.amendment(plan, self.plans[plan].ticket).cancelled
+        ticket = self.plans[plan].ticket
+        is_cancelled = self._policy.amendment(plan, ticket).cancelled or (
+            self._policy.is_expelled(PeerId(ticket.device)) and self.plans[plan].times.next_after(known.due) is not None
+        )
         return msgspec.structs.replace(known, cancelled=True) if is_cancelled else known
 
     def next_due(self, plan: str) -> float | None:

@@ -11,10 +11,11 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_control import cancel_job, pause_job, resume_job
 from meshwit.peer.control.options import UpError
 from meshwit.peer.control.views import PersonChange
+from meshwit.peer.people.sponsors import group_devices
 from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.protocol.replication import LeaderNotice, Term
 from meshwit.peer.trust.certificates import issue
-from tests.peer.people.studio import OPTIONS, SLEEPS, roles_at, second_device, studio, submit, view_when
+from tests.peer.people.studio import OPTIONS, SLEEPS, roles_at, second_device, studio, submit, submit_with, view_when
 
 
 def test_only_admins_invite_change_and_remove(in_lab):
@@ -189,3 +190,31 @@ def test_a_person_who_has_run_many_cluster_nodes_can_be_removed(in_lab):
         assert "expelled" in str(await lap.ended())
 
     in_lab(test)
+
+
+@pytest.mark.parametrize("admitter", [0, 1])
+@pytest.mark.sample(1)
+def test_whoever_a_member_invites_shares_their_place_and_their_removal(in_lab, admitter):
+    async def test(lab):
+        den, lap = devices = await studio(lab, lap="member")
+        token = lap.peer.parts.admissions.new_token(1.0, [("127.0.0.1", devices[admitter].port)], own=True)
+        other = await lab.device("other").up(invite=token, person="OTHER", **OPTIONS)
+        parts = den.peer.parts
+        await lab.until(lambda: other.id in parts.persons.owners() and other.id in den.linked(), "it names an owner")
+        await lab.until(lambda: roles_at(den).keys() == {"DEN", "LAP"}, "it counts as the member's")
+        assert not other.peer.parts.is_own(lap.id)
+        job = (await submit_with(lap, 0, every="day")).id
+        await view_when(den, job, lambda view: view.state == "scheduled")
+
+        assert await parts.people.remove("LAP") == "LAP is removed, with lap, other"
+        assert all(["expelled" in str(await each.ended()) for each in (lap, other)])
+        assert (await view_when(den, job)).state == "cancelled"
+        await lab.until(lambda: not parts.jobs.scheduled.timetable.pending, "its files are released")
+
+    in_lab(test)
+
+
+def test_sponsors_are_followed_unless_an_admin_invited_the_owner():
+    owners = {"a": "A", "b": "B", "b2": "B", "node": "B", "c": "C", "d": "D", "d2": "D"}
+    groups = group_devices(owners, {"b": "a", "b2": "b", "c": "b2", "d2": "a"}, {"node"})
+    assert groups == {"A": ["a", "b", "b2", "node", "c"], "D": ["d", "d2"]}
