@@ -95,6 +95,18 @@ class UnreadValue:
     buffers: Sequence[Buffer] = ()
 
 
+def select_unread(header: Buffer, buffers: Sequence[Buffer], positions: Iterable[int]) -> UnreadValue:
+    """Some items of an encoded list, without decoding any. Raises CodecError."""
+    try:
+        found: Any = msgspec.msgpack.decode(header, type=list[msgspec.Raw] | Ext)
+        are_tuples = isinstance(found, Ext) and found.code == _TUPLES
+        items = msgspec.msgpack.decode(found.data, type=list[msgspec.Raw]) if are_tuples else found
+        chosen = [items[position] for position in positions]
+    except (msgspec.MsgspecError, RecursionError, IndexError, TypeError) as error:
+        raise CodecError(f"not an encoded list of these items: {error}") from None
+    return UnreadValue(_ENCODER.encode(_extension(_TUPLES, chosen) if are_tuples else chosen), buffers)
+
+
 class ColumnValues(NamedTuple):
     """A column's cells: `values` itself, or with `codes`, the value at each of those indexes."""
 

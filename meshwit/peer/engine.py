@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
@@ -35,6 +35,7 @@ from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.outsiders import is_outsider
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
@@ -52,6 +53,7 @@ from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
 from meshwit.peer.peer_routes import PeerRoutes
 from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.route import RouteLink
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.stream_needs import StreamNeeds
@@ -111,6 +113,13 @@ class PeerSettings(msgspec.Struct, frozen=True):
     """Disk space for Python environments; 0 builds none."""
 
 
+class OutsideRoutes(Protocol):
+    """Reaches lenders and borrowers; see `exchange.job_routes`."""
+
+    def send(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None: ...
+    async def fetch(self, blobs: Sequence[BlobRef], peer: PeerId) -> str: ...
+
+
 class JobEngine:
     """Runs jobs on the real device; use with `async with`.
 
@@ -124,10 +133,13 @@ class JobEngine:
         capabilities: this device's. Set on entry, like the two below.
         services: job services.
         routes: routes to linked peers.
+        outside: routes to devices of other meshes; None until the exchange is used.
     """
 
     services: JobServices
     routes: PeerRoutes
+    device: JobDevice
+    outside: OutsideRoutes | None = None
     capabilities: dict[str, object]
 
     def __init__(
@@ -200,7 +212,7 @@ class JobEngine:
         )
         scripts = ScriptProcesses(runtime, self.blobs.folder)
         stack.push_async_callback(scripts.close)
-        device = JobDevice(
+        self.device = JobDevice(
             me=self.me,
             name=self.name,
             registry=self.registry,
@@ -211,8 +223,8 @@ class JobEngine:
                 each: version for each, version in controller_versions(self.registry).items() if each in usable
             },
             pool=self._pool,
-            blobs=PeerBlobs(self.me, self._blob_service, self.routes.peers),
-            send=self.routes.send,
+            blobs=PeerBlobs(self.me, self._blob_service, self.routes.peers, lambda: self.outside),
+            send=self._send,
             linked_peers=self.routes.peers,
             compile_script=runtime.compile,
             script_processes=scripts if settings.script_processes else None,
@@ -230,11 +242,14 @@ class JobEngine:
             environments_bytes=settings.environments_bytes,
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
-        self.services = JobServices(device, self.mesh)
+        self.services = JobServices(self.device, self.mesh)
         self.leader_service.blobs = self.blobs
         stack.push_async_callback(self.services.worker_service.pools.close)
         stack.push_async_callback(self.services.close)
         await self.services.open()
+
+    def _send(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
+        (self.outside if self.outside and is_outsider(peer) else self.routes).send(peer, message, buffers)
 
     def _owners(self) -> dict[str, ControllerVersion]:
         versions = controller_versions(self.registry)
@@ -386,8 +401,15 @@ class PeerBlobs:
         linked_peers: the currently linked peers.
     """
 
-    def __init__(self, me: PeerId, service: BlobService, linked_peers: Callable[[], list[PeerId]]) -> None:
+    def __init__(
+        self,
+        me: PeerId,
+        service: BlobService,
+        linked_peers: Callable[[], list[PeerId]],
+        outside: Callable[[], OutsideRoutes | None] = lambda: None,
+    ) -> None:
         self._me = me
+        self._outside = outside
         self._blob_service = service
         self._linked_peers = linked_peers
         self.put: Callable[[Buffer], Blob] = service.store.put
@@ -399,7 +421,9 @@ class PeerBlobs:
 
     async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
         """Fetch blobs to this device; returns the error, or an empty string."""
-        sources = [peer for peer in dict.fromkeys(holders) if peer != self._me]
+        if len(holders) == 1 and is_outsider(holders[0]) and (outside := self._outside()):
+            return await outside.fetch(blobs, holders[0])
+        sources = [peer for peer in dict.fromkeys(holders) if peer != self._me and not is_outsider(peer)]
         try:
             for name, size in blobs:
                 try:

@@ -43,6 +43,7 @@ class Context:
         cores: cores that the task may use; 0 if unspecified.
         start: identifies this run of the job, if this device leads it and can tell runs apart.
         sent_files: the current task's files by path, if the job's folder is on another device.
+        may_run_programs: programs are allowed although pickles are not.
         plain_results: the caller loads no pickles from this device.
         takes_columns: the result goes straight to a leader that decodes a `ColumnTable` as a MapCollection.
         device: the name of this device; `is_remote` if another one leads the job.
@@ -76,7 +77,7 @@ class Context:
         self.cores = cores
         self.start = start
         self.sent_files: dict[str, SentFile] | None = None
-        self.takes_columns = self.plain_results = self.is_remote = False
+        self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False
         self.device = ""
         self.variables: dict[str, str] = {}
         self.run_request: object = None

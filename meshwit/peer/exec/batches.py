@@ -17,11 +17,13 @@ class EncodedItems:
     """Items encoded by the codec as one list of ``count``.
 
     They go to a worker process unchanged, and are decoded only if some of them must be sent without the others.
+    Untrusted ones are never decoded outside that process.
     """
 
     header: LargeBytes
     buffers: Sequence[Buffer]
     count: int
+    is_untrusted: bool = False
 
 
 @dataclass(frozen=True, slots=True)

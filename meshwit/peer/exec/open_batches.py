@@ -17,6 +17,7 @@ from meshwit.codec import (
     CodecError,
     LargeBytes,
     UnreadValue,
+    select_unread,
 )
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnResults, OnStarted, TaskBatch
@@ -81,6 +82,8 @@ class OpenBatch:
                 return given.header, [memoryview(buffer) for buffer in given.buffers]
             if encoded is not None:
                 return encoded
+        if isinstance(given, EncodedItems) and given.is_untrusted:
+            return self.codec.encode(select_unread(given.header, given.buffers, positions))
         if (unread := self._unread(positions)) is not None:
             return self.codec.encode(unread)
         if self._items is None:

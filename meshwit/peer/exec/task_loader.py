@@ -299,6 +299,15 @@ def make_codec(setup: Mapping[str, Any]) -> Codec:
     return _workshop
 
 
+def _listed_function(
+    listed: frozenset[str], function_of: Callable[[str, int], Callable[..., Any]], activity: str, form: int
+) -> Callable[..., Any]:
+    """The source of a job can call activities that its task does not declare."""
+    if activity not in listed:
+        raise PermissionError(f"this device does not lend {activity}")
+    return function_of(activity, form)
+
+
 def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     """The function of a step's task.
 
@@ -306,9 +315,11 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         program: `controllers` to load, the packed `task`, the `captured` values; optionally `roots`, folders that
             replace those of the process for this step, with `functions`, `pickles` and `own` as for a `Context`;
             `calling`, the fields of the `CallingProgram` that this process works for; `cores` of each task;
-            `surroundings`, the fields of those of the command that started a script.
+            `surroundings`, the fields of those of the command that started a script. A borrower's step has
+            `task` and `captured` in `borrowed`, and lists the only `activities` that it may call.
     """
     assert _workshop is not None
+    sent = program.get("borrowed", program)
     if program.get("gpus"):
         _workshop.use_gpus(program["gpus"])
     calling = program.get("calling")
@@ -332,9 +343,12 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         context.device, context.variables = program.get("device", ""), program.get("variables", {})
         context.is_remote = program.get("is_remote", False)
     function_of = partial(_workshop.function_of, context=context)
+    if "borrowed" in program:
+        context.may_run_programs = True
+        function_of = partial(_listed_function, frozenset(program["activities"]), function_of)
     function = load_wrapped(
-        program["task"],
-        program["captured"],
+        sent["task"],
+        sent["captured"],
         _workshop.registry.offer,
         function_of,
         context,

@@ -42,7 +42,7 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
             "wrapped",
             packed,
             settings.sends_files,
-            settings.grouping and msgspec.structs.astuple(settings.grouping),
+            settings.grouping and list(msgspec.structs.astuple(settings.grouping)),
         ]
     try:
         value = codec.encode_with_blobs({"task": packed, "captured": effect.captured})

@@ -40,6 +40,7 @@ class Right(enum.Enum):
     REPEAT = "schedule repeating jobs"
     STAND_BY = "store or take over other people's jobs"
     ADD_OWN_DEVICES = "add devices"
+    LEND = "lend devices to other meshes"
     MANAGE = "invite, change or remove people and devices"
     STEER_LED = "steer other people's jobs that the device has taken over"
     STEER_ALL = "steer other people's jobs"
@@ -55,6 +56,7 @@ _GRANTED_TO: Final = {
     Right.REPEAT: _from(MeshRole.MEMBER),
     Right.STAND_BY: _from(MeshRole.MEMBER),
     Right.ADD_OWN_DEVICES: _from(MeshRole.MEMBER),
+    Right.LEND: _from(MeshRole.MEMBER),
     Right.MANAGE: _from(MeshRole.TRUSTED),
     Right.STEER_LED: _from(MeshRole.TRUSTED),
     Right.STEER_ALL: _from(MeshRole.ADMIN),

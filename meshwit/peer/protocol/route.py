@@ -61,10 +61,11 @@ class MessageRoute:
         place: PlaceBuffer = lambda *_: None,
         view: ViewSegment | None = None,
         room: MakeRoom | None = None,
+        bytes_max: int = UNFINISHED_BYTES_MAX,
     ) -> None:
         self._link = link
         self._packer = Packer(place)
-        self._unpacker = Unpacker(UNFINISHED_BYTES_MAX, view, room)
+        self._unpacker = Unpacker(bytes_max, view, room)
         self._queue: deque[Iterator[Frame]] = deque()
         self._pump: asyncio.Task[None] | None = None
         self._closed = False
@@ -78,6 +79,11 @@ class MessageRoute:
             rest = self._write()
             if rest is not None:
                 self._pump = asyncio.get_running_loop().create_task(self._write_on(rest))
+
+    @property
+    def queued(self) -> int:
+        """The number of messages that the link has not taken completely."""
+        return len(self._queue)
 
     def send_now(self, message: PeerMessage) -> None:
         """Send a small message ahead of the queue; it is dropped if the link is full."""

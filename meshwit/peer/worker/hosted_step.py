@@ -11,7 +11,7 @@ import msgspec
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.protocol.tasks import AssignBatch, OpenStep
+from meshwit.peer.protocol.tasks import AssignBatch, BlobRef, OpenStep
 
 TASKS_UNLIMITED: Final = 1_000_000
 JOB_CHARS_MAX: Final = 256
@@ -54,9 +54,12 @@ class RunningBatch:
         wanted: False if a new leader adopted the step without this batch, or the device gave way.
     """
 
-    __slots__ = ("begun", "gpus", "is_recalled", "items", "number", "settled", "wanted")
+    __slots__ = ("begun", "blobs", "gpus", "is_recalled", "items", "number", "settled", "wanted")
 
-    def __init__(self, number: int, items: Sequence[int], gpus: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, number: int, items: Sequence[int], gpus: tuple[str, ...] = (), blobs: Sequence[BlobRef] = ()
+    ) -> None:
+        self.blobs = blobs
         self.gpus = gpus
         self.number = number
         self.items = items

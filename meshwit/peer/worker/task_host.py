@@ -544,7 +544,9 @@ class PoolBatches:
     def submit(self, step: HostedStep, waiting: WaitingBatch, gpus: tuple[str, ...]) -> SubmitBatch:
         """Move a batch from its step's queue to the pool."""
         step.queue.remove(waiting)
-        step.running[waiting.number] = RunningBatch(waiting.batch.batch, waiting.batch.items.numbers, gpus)
+        step.running[waiting.number] = RunningBatch(
+            waiting.batch.batch, waiting.batch.items.numbers, gpus, waiting.batch.blobs
+        )
         self._steps[waiting.number] = step
         return SubmitBatch(waiting.number, step.number, waiting.batch, waiting.buffers, gpus)
 
@@ -585,7 +587,7 @@ class PoolBatches:
     def taken_back(self, number: int, items: Iterable[int]) -> None:
         """Note items that were taken back from the pool; `TaskHost.recalled` follows."""
         step = self._steps.get(number)
-        if step is not None and step.replicated:
+        if step is not None and (step.replicated or step.is_counted):
             step.running[number].settled.update(items)
 
     def ended(self, number: int, now: float) -> None:

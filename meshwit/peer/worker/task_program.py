@@ -13,15 +13,24 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE
-from meshwit.codec import Buffer, Codec
+from meshwit.codec import Buffer, Codec, UnreadValue
+from meshwit.lang.offer import Activity
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.policy.permissions import Permission, permissions_of
+from meshwit.peer.policy.work_kinds import task_kinds
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
 
 ENVIRONMENTS_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""
+OUTLINE_BYTES_MAX: Final = 1 << 20
+"""For a borrower's task without its captured values. The peer reads it on its event loop."""
+
+
+class _SentStep(msgspec.Struct):
+    task: msgspec.Raw
+    captured: msgspec.Raw
 
 
 class StepRefusedError(Exception):
@@ -115,13 +124,12 @@ class TaskPrograms:
         """
         if reason := unlike(self._software, opened.software):
             raise StepRefusedError(reason)
-        sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers), "captured")
+        sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers, self._bytes_of), "captured")
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
         granted = permissions_of(is_self=own, same_owner=same_person)
-        controllers, activity, runs_code = self._controllers(sent.get("task"), granted)
-        if reason := self._package_change(controllers):
-            raise StepRefusedError(reason)
+        controllers, activity, called = self._controllers(sent.get("task"), granted)
+        runs_code = any(PICKLE in each.requires or RUNS_CODE in each.requires for each in called)
         fields = {
             "controllers": controllers,
             "task": sent["task"],
@@ -151,6 +159,26 @@ class TaskPrograms:
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code)
 
+    def make_borrowed(
+        self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]
+    ) -> TaskProgram:
+        """Build the program of a borrower's step, whose values only the sandbox decodes. Raises as `make`."""
+        if reason := unlike(self._software, opened.software):
+            raise StepRefusedError(reason)
+        controllers, activity, called = self._controllers(_outline(opened.header), frozenset())
+        if lacking := task_kinds(called).difference(kinds):
+            raise StepRefusedError(f"does not lend for {min(each or 'Python functions' for each in lacking)}")
+        fields = {
+            "controllers": controllers,
+            "borrowed": UnreadValue(opened.header, self._all_buffers(opened, buffers, bytes_of)),
+            "activities": sorted({each.name for each in called}),
+            "device": "lender",
+            "cores": opened.cores,
+            "roots": [],
+            "is_remote": True,
+        }
+        return TaskProgram(fields, activity, is_sandboxed=True)
+
     def _rights(self, opened: OpenStep, granted: frozenset[Permission]) -> dict[str, Any]:
         """The arguments of the tasks' `Context`. Only a Python caller uses its owner's right to call any function."""
         any_function = opened.any_function and Permission.RUN_ANY_CODE in granted
@@ -167,8 +195,8 @@ class TaskPrograms:
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
-    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str, bool]:
-        """The controllers that a packed task needs, its outermost activity, and whether it runs its caller's code."""
+    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str, list[Activity]]:
+        """The controllers that a packed task needs, its outermost activity, and all that it calls."""
         offer, owners = self._registry.offer, self._registry.owners
         controllers = {owners["type Int"]: None}
         is_wrapped = False
@@ -199,17 +227,31 @@ class TaskPrograms:
             owner = owners.get(f"type {kind}") or owners.get(f"type {kind.removesuffix('Collection')}")
             if owner is not None:
                 controllers[owner] = None
-        runs_code = any(each in offer.activities[name].requires for name, _ in calls for each in (PICKLE, RUNS_CODE))
-        return list(controllers), next(iter(jobs), calls[0][0] if calls else ""), runs_code
+        if reason := self._package_change(list(controllers)):
+            raise StepRefusedError(reason)
+        called = [offer.activities[name] for name, _ in calls]
+        return list(controllers), next(iter(jobs), calls[0][0] if calls else ""), called
 
-    def _all_buffers(self, opened: OpenStep, buffers: Sequence[Buffer]) -> list[Buffer]:
+    @staticmethod
+    def _all_buffers(opened: OpenStep, buffers: Sequence[Buffer], bytes_of: Callable[[str], Buffer]) -> list[Buffer]:
         """All buffers of a step, with shared ones read in place. Raises StepRefusedError and OSError."""
         shared = opened.shared
         count = len(shared) + len(buffers)
         if any(not 0 <= place < count for place in shared):
             raise StepRefusedError("what was sent is not a step")
         rest = iter(buffers)
-        return [self._bytes_of(shared[place][0]) if place in shared else next(rest) for place in range(count)]
+        return [bytes_of(shared[place][0]) if place in shared else next(rest) for place in range(count)]
+
+
+def _outline(header: Buffer) -> object:
+    """A step's task as plain MessagePack, with constants of other types left encoded. Raises StepRefusedError."""
+    try:
+        task = msgspec.msgpack.decode(header, type=_SentStep).task
+        if len(task) > OUTLINE_BYTES_MAX:
+            raise StepRefusedError(f"accepts tasks of at most {OUTLINE_BYTES_MAX:,} bytes")
+        return msgspec.msgpack.decode(task)
+    except (msgspec.MsgspecError, ValueError, TypeError, RecursionError):
+        raise StepRefusedError("what was sent is not a step") from None
 
 
 def _names_in(packed: object) -> tuple[list[tuple[str, int]], set[str], dict[str, list[str]]]:

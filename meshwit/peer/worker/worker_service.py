@@ -115,6 +115,8 @@ class WorkerService:
         self._policy = self.host.slot_grants.policy = policy or JobPolicy()
         self.meter: UsageMeter | None = None
         """Set by a peer that accounts for usage."""
+        self.on_demand: Callable[[], None] = lambda: None
+        """Called when a batch arrives, or the device rests."""
         self._memory_limit = 0
         self._me = me
         self._is_own = is_own
@@ -161,6 +163,7 @@ class WorkerService:
             case OpenStep():
                 self._perform(self.host.open(leader, message, buffers, now))
             case AssignBatch():
+                self.on_demand()
                 self._perform(self.host.assign(leader, message, buffers, now))
             case ReturnItems():
                 self._perform(self.host.return_items(leader, message))
@@ -224,19 +227,24 @@ class WorkerService:
     def rest(self, resting: bool) -> None:
         """Stop working for other peers, or start again. Sandboxed tasks have no side effects, so they end at once."""
         self._perform(self.host.rest(resting, self._loop.time()))
+        if resting:
+            self.on_demand()
         for step in filter(None, map(self.host.hosted, list(self._sandboxed))):
-            if not self.host.slot_grants.rests_for(step):
-                continue
-            if step.orphaned_at is not None:
-                self._refuse(step.number, "rests")
-                continue
-            unfinished = [item for batch in step.running.values() for item in batch.unsettled()]
-            for number in (*step.before, step.number):
-                self.pools.interrupt(number)
-            for number in list(step.running):
-                self._count_ended(number, 0, over=True)
-            self._perform(self.host.interrupt(step, unfinished, self._loop.time()))
+            if self.host.slot_grants.rests_for(step):
+                self._interrupt(step)
         self.feed()
+
+    def _interrupt(self, step: HostedStep) -> None:
+        """End a step's sandboxes, and return its unfinished items."""
+        if step.orphaned_at is not None:
+            self._refuse(step.number, "rests")
+            return
+        unfinished = [item for batch in step.running.values() for item in batch.unsettled()]
+        for number in (*step.before, step.number):
+            self.pools.interrupt(number)
+        for number in list(step.running):
+            self._count_ended(number, 0, over=True)
+        self._perform(self.host.interrupt(step, unfinished, self._loop.time()))
 
     def limit(self, slots: int) -> int:
         """Limit the number of concurrent tasks; return the effective limit."""

@@ -10,6 +10,7 @@ import atexit
 import contextlib
 import datetime
 import importlib.util
+import json
 import os
 import subprocess
 import sys
@@ -47,6 +48,8 @@ _HOST: Final = Path(__file__).with_name("inside") / "host.py"
 _OPTIONS: Final = ("--background", "--factory-startup", "--disable-autoexec", "--python-exit-code", "1", "--python")
 _SURVEY: Final = "blender-1"
 """Cache key of the survey results; change it when `inside.survey` reports more."""
+SURVEYED_VARIABLE: Final = "MESHWIT_BLENDER_SURVEYED"
+"""The installations as JSON. A sandbox has no cache, and would otherwise survey them for every step."""
 _SURVEY_S: Final = 120.0
 _LOOKING: Final = threading.Lock()
 _DRIVER_FILES: Final = ("/etc/ld.so.cache", "/dev/dri")
@@ -99,6 +102,8 @@ def installed_blenders() -> list[Blender]:
 
 @lru_cache(1)
 def _blenders(_named: str | None) -> list[Blender]:
+    if given := os.environ.get(SURVEYED_VARIABLE):
+        return [Blender(*map(tuple, each)) for each in json.loads(given)]
     answers = surveyed(_SURVEY, commands(), _survey, _is_current)
     found = [
         Blender(tuple(map(int, said["version"].split("."))), tuple(said["features"]), command)
@@ -107,10 +112,10 @@ def _blenders(_named: str | None) -> list[Blender]:
     return sorted(found, key=lambda each: each.version)
 
 
-def blender_capabilities() -> dict[str, bool | int | str] | None:
+def blender_capabilities(blenders: Sequence[Blender] | None = None) -> dict[str, bool | int | str] | None:
     """The newest version as `blender`, and each as `blender.4.2` with its features; None without any."""
     found: dict[str, bool | int | str] = {}
-    for each in installed_blenders():
+    for each in installed_blenders() if blenders is None else blenders:
         name = "blender.{}.{}".format(*each.version)
         found |= {"blender": each.number, name: each.number, **{f"{name}.{feature}": True for feature in each.features}}
     return found or None

@@ -55,6 +55,6 @@ class Programs(Controller):
 
 
 def _host(context: Context) -> execution.RunHost:
-    if not (context.own or context.pickles):
+    if not (context.own or context.pickles or context.may_run_programs):
         raise PermissionError("this device does not run the programs of other people")
     return execution.RunHost(context.device, context.blobs, context.cache, not context.is_remote, context.variables)

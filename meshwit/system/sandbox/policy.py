@@ -62,6 +62,8 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
         folder: holds `inputs` and `scratch`; the warden removes it.
         readable: files and folders that can be read and executed.
         landlock_abi_max: use no features of later kernels.
+        cpus: the only CPUs that it may use, on Linux; empty for all.
+        variables: further environment variables.
     """
 
     tier: str
@@ -69,6 +71,8 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
     readable: tuple[str, ...]
     limits: SandboxLimits
     landlock_abi_max: int = 6
+    cpus: tuple[int, ...] = ()
+    variables: tuple[tuple[str, str], ...] = ()
 
     @property
     def inputs(self) -> Path:
@@ -95,6 +99,7 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
             "LANG": "C.UTF-8",
             "PYTHONPATH": str(self.inputs),
             "MESHWIT_IN_SANDBOX": self.tier,
+            **dict(self.variables),
         }
 
 

@@ -43,7 +43,6 @@ _REFUSED: Final = {
 }
 _FIRST_ARGUMENTS: Final = {
     "prlimit64": (0,),  # this process
-    "sched_setaffinity": (0,),
     "prctl": (1, 2, 3, 15, 16, 23, 36, 37, 38, 39),  # death signal, names, subreaper, no_new_privs, queries
 }
 _SECOND_ARGUMENTS: Final = {
@@ -69,7 +68,7 @@ class SeccompFilter:
         brokered: their names by number.
     """
 
-    def __init__(self, brokered: Iterable[str] = ()) -> None:
+    def __init__(self, brokered: Iterable[str] = (), *, is_pinned: bool = False) -> None:
         if platform.machine() not in _MACHINES or ctypes.sizeof(ctypes.c_long) != 8:
             raise OSError(f"it needs a 64-bit Python on {' or '.join(_MACHINES)}")
         self._library = ctypes.CDLL("libseccomp.so.2")
@@ -85,6 +84,8 @@ class SeccompFilter:
             for name, values in allowed.items():
                 for value in values:
                     self._add(_ALLOW, name, (index, _INT, value))
+        # Error number 0 reports success without effect; some thread libraries abort on a failure.
+        self._add(_ERRNO if is_pinned else _ALLOW, "sched_setaffinity", (0, _INT, 0))
         self._add(_ALLOW, "clone", (0, _NEW_NAMESPACES, 0))
         for kind in (socket.SOCK_STREAM, socket.SOCK_SEQPACKET):  # a datagram pair could send to any named socket
             self._add(_ALLOW, "socketpair", (0, _INT, 1), (1, 0xF, kind))

@@ -77,12 +77,12 @@ class Warden:
         landlock.call_libc("prctl", _PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # orphans stay below this process
         if policy.tier == tiers.BUBBLEWRAP:
             with Path(policy.folder, "filter").open("w+b", buffering=0) as file:
-                SeccompFilter().export(file.fileno())
+                SeccompFilter(is_pinned=bool(policy.cpus)).export(file.fileno())
                 file.seek(0)
                 return self._spawn([*tiers.bubblewrap_prefix(policy, file.fileno()), *command], [file.fileno()])
         abi = min(landlock.landlock_abi(), policy.landlock_abi_max)
         signals = broker.SIGNAL_CALLS if abi < landlock.ABI_SIGNALS else ()
-        calls = SeccompFilter((*broker.FILE_CALLS, *broker.GROUP_CALLS, *signals))
+        calls = SeccompFilter((*broker.FILE_CALLS, *broker.GROUP_CALLS, *signals), is_pinned=bool(policy.cpus))
         ours, theirs = socket.socketpair()
 
         def confine() -> None:
@@ -113,6 +113,8 @@ class Warden:
                 if not 0 <= resource.getrlimit(kind)[1] <= amount:
                     resource.setrlimit(kind, (amount, amount))
             os.nice(_NICENESS)
+            if self._policy.cpus:
+                os.sched_setaffinity(0, self._policy.cpus)
             with contextlib.suppress(OSError):
                 Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the first to go if memory runs out
             confine()

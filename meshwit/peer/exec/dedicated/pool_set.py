@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -129,6 +130,12 @@ class PoolSet:
         """End the dedicated processes of a step and drop their batches; later batches start new ones."""
         for slot in [slot for slot, each in self._dedicated.items() if each.step_id == step_id]:
             self._close(slot)
+
+    def trim(self, size_of: Callable[[int], float]) -> None:
+        """End idle dedicated processes until the sizes of all, which depend on their steps, add up to at most 1."""
+        for slot in [slot for slot, each in self._dedicated.items() if each.is_idle]:
+            if math.fsum(size_of(each.step_id) for each in self._dedicated.values()) > 1:
+                self._close(slot)
 
     def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted) -> None:
         """As `WorkerPool.submit`. Also raises OSError and CodecError if a dedicated pool cannot be set up."""

@@ -33,12 +33,15 @@ class Sandbox(msgspec.Struct, frozen=True):
         tier: empty if none works, and then such code is refused.
         problem: why stronger tiers do not work.
         limits: the owner's.
+        cpus, variables: see `SandboxPolicy`.
     """
 
     tier: str
     problem: str = ""
     readable: tuple[str, ...] = ()
     limits: SandboxLimits = SandboxLimits()
+    cpus: tuple[int, ...] = ()
+    variables: tuple[tuple[str, str], ...] = ()
 
     def capabilities(self) -> dict[str, object]:
         """What the device advertises."""
@@ -46,7 +49,9 @@ class Sandbox(msgspec.Struct, frozen=True):
 
     def policy_for(self, folder: Path) -> SandboxPolicy:
         """Set up one sandbox in an empty folder. Raises OSError."""
-        policy = SandboxPolicy(self.tier, os.path.realpath(folder), self.readable, self.limits)
+        policy = SandboxPolicy(
+            self.tier, os.path.realpath(folder), self.readable, self.limits, cpus=self.cpus, variables=self.variables
+        )
         policy.make_folders()
         return policy
 

@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 import re
 import shutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from meshwit.blob import Blob
@@ -41,11 +41,13 @@ class BlobGate:
     Attributes:
         known: hash and size of the blobs that the sandbox was given or has sent. Its results may name no others.
         received_bytes: sent since the caller last reset it.
+        on_stored: called with the hash and size of each blob that it has sent.
     """
 
     def __init__(self, store: Path, inputs: Path) -> None:
         self.known: set[tuple[str, int]] = set()
         self.received_bytes = 0
+        self.on_stored: Callable[[str, int], None] = lambda *_: None
         self._store = store
         self._inputs = inputs
         self._part = inputs.with_name("arriving")
@@ -63,6 +65,12 @@ class BlobGate:
                         Path(shutil.copyfile(source, self._part.with_name("copy"))).rename(target)
                     self.known.add((name, size))
 
+    def withdraw(self, blobs: Iterable[tuple[str, int]]) -> None:
+        """Remove inputs, whose links would otherwise keep their disk space after the store has deleted them."""
+        for name, _ in self.known.intersection(blobs):
+            with contextlib.suppress(OSError):
+                (self._inputs / name).unlink()
+
     def receive(self, chunk: BlobChunk) -> None:
         """Take the next part of a blob. Raises OSError."""
         self.received_bytes += max(len(chunk.data), 4096)  # even an empty file takes space
@@ -77,3 +85,4 @@ class BlobGate:
             self._part.chmod(0o600)
             replace_with_same_content(self._part, place)
             self.known.add((name, size))
+            self.on_stored(name, size)

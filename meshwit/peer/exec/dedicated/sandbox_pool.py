@@ -14,11 +14,12 @@ import os
 import sys
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, Final
 
 from meshwit.bench.sizes import rough_size
-from meshwit.peer.exec.batches import OnResults, OnStarted, TaskBatch
+from meshwit.peer.exec.batches import EncodedItems, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, start_sandboxed
 from meshwit.peer.exec.dedicated.sandbox_blobs import BlobGate
 from meshwit.peer.exec.messages import BlobChunk, FromWorker, RunResults, TaskFailure
@@ -173,22 +174,33 @@ def _read(file: IO[bytes], start: int, size: int) -> bytes:
 class SandboxPool(WorkerPool):
     """Runs one batch at a time of one step, whose program refers to `blobs`. `options` are those of `WorkerPool`."""
 
-    def __init__(self, sandbox: Sandbox, blobs: Sequence[tuple[str, int]], **options: Any) -> None:
+    def __init__(
+        self,
+        sandbox: Sandbox,
+        blobs: Sequence[tuple[str, int]],
+        on_stored: Callable[[str, int], None] = lambda *_: None,
+        **options: Any,
+    ) -> None:
         options.update(idle_s=IDLE_S, segments_bytes_max=1)
         super().__init__(1, **options)
         self._sandbox = sandbox
         self._step_blobs = blobs
+        self._on_stored = on_stored
         self._batch_blobs: Sequence[tuple[str, int]] = ()
         self._crew.make_process = self._make_process
 
     def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted | None = None) -> None:
         """Give the sandbox the batch's blobs, and run it."""
-        self._batch_blobs = batch.blobs
+        earlier, self._batch_blobs = self._batch_blobs, batch.blobs
         if isinstance(worker := self._crew.workers[0], SandboxedProcess):
+            worker.gate.withdraw(set(earlier).difference(batch.blobs, self._step_blobs))
             worker.gate.provide(batch.blobs)
+        if isinstance(batch.items, EncodedItems):
+            batch = replace(batch, items=replace(batch.items, is_untrusted=True))
         super().submit(batch, on_results, on_started)
 
     def _make_process(self, *arguments: Any, **options: Any) -> WorkerProcess:
         process = SandboxedProcess(self._sandbox, lambda: self._core.running(0), *arguments, **options)
         process.gate.provide([*self._step_blobs, *self._batch_blobs])
+        process.gate.on_stored = self._on_stored
         return process
