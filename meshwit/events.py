@@ -104,6 +104,26 @@ class PeersLeftOut(Event, frozen=True, tag="left-out"):
     peers: dict[str, str]
 
 
+class Borrowed(Event, frozen=True, tag="borrowed"):
+    """Further results of a lender were accepted or discarded. One event without a `lender` says that the job borrows.
+
+    Attributes:
+        items: the number of results.
+        verified: those that equal a run in this mesh.
+        not_reproducible: those that were sampled, but whose runs in this mesh differ from each other.
+        discarded: those that are recomputed because of `reason`, which completes "it ...".
+        blocked: the mesh no longer deals with the lender.
+    """
+
+    lender: str
+    items: int = 0
+    verified: int = 0
+    not_reproducible: int = 0
+    discarded: int = 0
+    reason: str = ""
+    blocked: bool = False
+
+
 class WarningFound(Event, frozen=True, tag="warning"):
     """A warning from an operator or an inline activity, at a location in the script.
 
@@ -280,7 +300,7 @@ class Completed(Event, frozen=True, tag="completed"):
     """The job ended successfully; last event."""
 
 
-StreamEvent: TypeAlias = Printed | PeersLeftOut
+StreamEvent: TypeAlias = Printed | PeersLeftOut | Borrowed
 """An event delivered to the caller whose functions are running."""
 
 JobEvent: TypeAlias = (
@@ -292,6 +312,7 @@ JobEvent: TypeAlias = (
     | FilesMade
     | LanesChanged
     | PeersLeftOut
+    | Borrowed
     | WarningFound
     | FilesRewritten
     | FoldersFilled

@@ -56,6 +56,8 @@ JOB_OPTIONS: dict[str, tuple[Any, object]] = {
     "at": (Annotated[str, Option(metavar="TIME", help="Start later: 22:00, or '2027-03-01 22:00'.")], ""),
     "after": (Annotated[str, Option(metavar="JOB", help="Start when that job has completed.")], ""),
     "every": (Annotated[str, Option(metavar="DAYS", help="Repeat: day, week, mon-fri or sat,sun.")], ""),
+    "borrow": (Annotated[bool, Option("--borrow", help="Also use lenders, who can read the work.")], False),
+    "verify_all": (Annotated[bool, Option("--verify-all", help="Recompute every borrowed result.")], False),
 }
 """Type and default of each field of `JobOptions`. A command's own option of the same name takes precedence."""
 

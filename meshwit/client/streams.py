@@ -21,7 +21,7 @@ from weakref import WeakSet
 from meshwit.client.executor import task_output
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.task_errors import StreamEndedError, task_error
-from meshwit.events import PeersLeftOut, StreamEvent
+from meshwit.events import PeersLeftOut, Printed, StreamEvent
 from meshwit.outcome import TaskFault
 
 _OF_CALLS: Final = re.compile(r"`Python\.Call\w*`")
@@ -401,6 +401,7 @@ class Stream(abc.ABC):
             return
         if isinstance(event, PeersLeftOut):
             task_output.show_left_out(event.peers)
+        if not isinstance(event, Printed):
             return
         with self._lock:
             entry = self._flying.get(event.item) if event.item is not None else None

@@ -16,6 +16,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.lang.control import Failure
+from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.warning_groups import WarningGroups
 
@@ -65,6 +66,7 @@ class JobIncidents:
         self.notes: list[events.Printed] = []
         self.notes_count = 0
         self.ambiguity = ""
+        self.borrowed = BorrowedWork()
         self.warnings: dict[tuple[tuple[int, int], str], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
@@ -99,6 +101,8 @@ class JobIncidents:
                     for ending, count in counts[folder].items()
                     if ending
                 }
+            case events.Borrowed():
+                self.borrowed.note(event)
             case events.FilesRead():
                 self.read = event
             case events.EarlierRunFound(job=job):
@@ -166,6 +170,7 @@ class JobIncidents:
                 yield f"  {one_line(path, 200)}: {count:,} times"
             if self.rewritten_count > SHOWN_MAX:
                 yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
+        yield from self.borrowed.lines()
         yield from map(earlier_run_text, self.earlier_runs)
         unwanted = {(name, reason): activity for (name, activity), reason in self.left_out.items() if _is_own(reason)}
         for (name, reason), activity in islice(unwanted.items(), LEFT_OUT_MAX):
@@ -209,6 +214,7 @@ class JobIncidents:
                 }
                 for each in self.notes
             ],
+            "borrowed": list(self.borrowed.lenders.values()),
             "notes_count": self.notes_count,
             "doubt": self.ambiguity,
             "rewritten": self.rewritten,

@@ -19,6 +19,8 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         at: start time: `22:00` or `2027-03-01 22:00`, optionally followed by a zone such as `Europe/Berlin`.
         after: id, name or title of a job that must complete first.
         every: days on which the job repeats: `day`, `week`, `mon-fri` or `sat,sun`.
+        borrow: also use the devices that other meshes lend. They can read the work.
+        verify_all: recompute every borrowed result, instead of a sample.
     """
 
     title: str = ""
@@ -26,6 +28,8 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     at: str = ""
     after: str = ""
     every: str = ""
+    borrow: bool = False
+    verify_all: bool = False
 
     @property
     def is_scheduled(self) -> bool:
@@ -33,7 +37,9 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         return bool(self.at or self.after or self.every)
 
     def check(self) -> None:
-        """Raise ValueError for an invalid title or priority."""
+        """Raise ValueError for an invalid title, priority or combination."""
+        if self.verify_all and not self.borrow:
+            raise ValueError("--verify-all needs --borrow")
         if len(self.title) > TITLE_CHARS_MAX or not self.title.isprintable():
             raise ValueError(f"a title is one line of at most {TITLE_CHARS_MAX} characters")
         if abs(self.priority) > PRIORITY_MAX:

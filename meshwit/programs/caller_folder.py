@@ -17,7 +17,7 @@ from meshwit.blob import BlobSource
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds, function_variable
-from meshwit.programs.messages import ContentPacker, Packed, PathEntry, RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import ContentPacker, EntryKind, Packed, PathEntry, RunReply, RunRequest, pack, unpack
 from meshwit.programs.paths import shown
 from meshwit.programs.snapshots import FolderSnapshot, FolderView, NotPortableError
 from meshwit.system import SYSTEM
@@ -54,6 +54,11 @@ class PreparedRun(NamedTuple):
     seen: Mapping[bytes, PathEntry]
     in_place: bool
     why_in_place: str
+
+    @property
+    def sent_files(self) -> list[str]:
+        """The files whose content another device would get."""
+        return [shown(path) for path, entry in self.seen.items() if entry.kind is EntryKind.FILE]
 
 
 class CallerFolder:

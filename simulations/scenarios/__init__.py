@@ -19,6 +19,7 @@ from simulations.scenarios.partitions import HALVES, ONE_WAY, SINGLE
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.sites import SITES
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
+from simulations.scenarios.verification import VERIFICATION
 
 SCENARIOS: Final[Mapping[str, Scenario]] = {
     scenario.name: scenario
@@ -48,6 +49,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         *JOB_COSTS,
         BULLETIN,
         FAIR_SHARES,
+        VERIFICATION,
     )
 }
 """Shorter scenarios come first."""

@@ -41,6 +41,7 @@ SHORT = {
     "wide": [Task("wide", 1, 200, 0.0)],
     "nat": [Task("nat", seed, 8, 0.0) for seed in range(3)],
     "nat-jobs": [Task("nat-jobs", seed, 8, 0.0) for seed in range(3)],
+    "verification": [Task("verification", 1, 2, 0.0)],
     "bulletin": [Task("bulletin", seed, 8, 60.0) for seed in range(3)],
 }
 """Seeds by scenario; if there are several, the first is played twice."""

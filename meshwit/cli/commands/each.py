@@ -27,6 +27,7 @@ from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs
 from meshwit.client.each.printing import say
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.borrowing import confirm_borrowing, show_plan
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
@@ -129,6 +130,7 @@ def each(
     ] = None,
     here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,
     detach: Annotated[bool, Option("--detach", help="Print the job's id, and continue in the background.")] = False,
+    plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
     queue: JobOptions = NO_OPTIONS,
     implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
 ) -> None:
@@ -144,7 +146,9 @@ def each(
     """
     background = detaching.detached_folder()
     with _errors(), in_process_peer():
-        if detach and not (background or dry_run):
+        if not (background or dry_run or plan):
+            confirm_borrowing(queue)
+        if detach and not (background or dry_run or plan):
             if here or not first_running():
                 raise CommandError("--detach needs a running peer", "start it: meshwit up")
             job_id, folder = detaching.detach()
@@ -169,6 +173,10 @@ def each(
             keep_order, line_start, verbose, joblog, results, collect or (), out, resume, resume_failed
         )
         job = CommandJob(given, output, jobs or "0")
+        if plan:
+            besides = "the commands, the variables that they name, their input and output, and other files' names"
+            show_plan(job.sent_files(options), queue, besides)
+            return
         if dry_run:
             job.list_commands()
             return

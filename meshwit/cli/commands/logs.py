@@ -15,6 +15,7 @@ from meshwit.cli.output.terminal import one_line
 from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.lang.control import Failure
+from meshwit.model.borrowed_work import borrowed_lines
 from meshwit.model.incidents import earlier_run_text
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import RUNS
@@ -92,6 +93,8 @@ def lines(event: events.JobEvent) -> Iterator[str]:
         case events.FilesRewritten(files=files, count=count):
             names = ", ".join(one_line(path, 100) for path in islice(files, 5))
             yield f"written more than once, the last write wins: {names}{', …' if count > 5 else ''}"
+        case events.Borrowed() if event.lender:
+            yield from borrowed_lines(event)
         case events.EarlierRunFound(job=job):
             yield earlier_run_text(job)
         case events.LeaderChanged(leader=leader):

@@ -11,6 +11,7 @@ from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.run_options import parse_ranges
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.borrowing import confirm_borrowing
 from meshwit.client.render.frame_jobs import resume_renders
 from meshwit.client.render.frame_making import CUTS
 from meshwit.client.render.scene_rendering import render_scene
@@ -45,6 +46,7 @@ def render(
     ignore_missing: Annotated[
         bool, Option("--ignore-missing", help=("Render even if files that the scene uses are missing."))
     ] = False,
+    plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
     queue: JobOptions = NO_OPTIONS,
 ) -> None:
     """Render a Blender scene on all devices that have Blender.
@@ -55,6 +57,8 @@ def render(
     Rendering continues if the terminal closes or this device goes offline. Omit FILE to collect the frames finished
     in the meantime; this device's peer also does so at startup.
     """
+    if file is None and plan:
+        raise CommandError("--plan needs a scene")
     if file is None:
         resume_renders()
         return
@@ -63,10 +67,12 @@ def render(
     settings = SceneSettingsValue(scene, camera, percent, samples)
     repeated = None if again == "all" else parse_ranges(again, "frame")
     wanted = parse_ranges(frames, "frame") or repeated or []
+    if not plan:
+        confirm_borrowing(queue)
     try:
         render_scene(
             file, settings, frames=wanted, again=repeated, every=every, cut=cut, trust=trust, fast=fast, out=out,
-            unsaved=unsaved, ignore_missing=ignore_missing, queue=queue,
+            unsaved=unsaved, ignore_missing=ignore_missing, queue=queue, only_plan=plan,
         )  # fmt: skip
     except KeyboardInterrupt:
         console.say("stopped; run the command again to continue")

@@ -30,6 +30,7 @@ from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.borrowing import confirm_borrowing
 from meshwit.client.jobs.job_placement import explained_by_peers
 from meshwit.client.jobs.sources import ScriptSource, read_source
 from meshwit.lang.diagnostic_output import to_json
@@ -59,8 +60,8 @@ Parameters of the script:
   --fast, --fast false    a Bool
   --param.json x          a parameter with the name of an option above, here `json`;
                           everything after a lone -- is a parameter too
-After SCRIPT, --title, --priority, --at, --after and --every set a parameter of that
-name if the job has one; before SCRIPT they are always options.
+After SCRIPT, --title, --priority, --at, --after, --every, --borrow and --verify-all set
+a parameter of that name if the job has one; before SCRIPT they are always options.
 `meshwit run SCRIPT --help` lists the parameters of that script.
 
 \b
@@ -90,7 +91,8 @@ class ScriptFirst(DescribedCommand):
         }
         words, is_after_script, is_value = list(args), False, False
         for index, word in enumerate(itertools.takewhile("--".__ne__, args)):
-            if not is_value and is_after_script and word.startswith("--") and word[2:].partition("=")[0] in JOB_OPTIONS:
+            name = word[2:].partition("=")[0].replace("-", "_")
+            if not is_value and is_after_script and word.startswith("--") and name in JOB_OPTIONS:
                 words[index] = f"{_UNDECIDED}{word[2:]}"
             is_after_script |= not (is_value or word.startswith("--"))
             is_value = not is_value and words[index] in with_value
@@ -213,7 +215,7 @@ def run_script(options: RunOptions) -> ExitCode:
             compiling.installed_registry()
     try:
         if (
-            not (options.plan or options.detach or options.queue.is_scheduled)
+            not (options.plan or options.detach or options.queue.is_scheduled or options.queue.borrow)
             and (finished := run_unchecked(source, options)) is not None
         ):
             _warn_shadowed_parameters(finished[2], options)
@@ -227,6 +229,7 @@ def run_script(options: RunOptions) -> ExitCode:
         if options.plan:
             _print_plan(plan_job(program, job, options), options)
             return ExitCode.COMPLETED
+        confirm_borrowing(options.queue)
         if options.detach or (options.queue.is_scheduled and not (options.watch or options.alone)):
             _print_detached(submit_detached(program, job, options), options)
             return ExitCode.COMPLETED
@@ -244,8 +247,12 @@ def _with_queue_options(job: CheckedJob, options: RunOptions) -> RunOptions:
         name, equals, value = word.removeprefix(_UNDECIDED).partition("=")
         if not word.startswith(_UNDECIDED):
             arguments.append(word)
-        elif name in parameters:
+        elif (field := name.replace("-", "_")) in parameters:
             arguments.append(f"--{name}{equals}{value}")
+        elif isinstance(queue[field], bool):
+            if equals:
+                raise CommandError(f"--{name} takes no value")
+            queue[field] = True
         else:
             queue[name] = value if equals else next(words, "")
             if not queue[name] or (not equals and queue[name].startswith("--")):

@@ -26,7 +26,7 @@ from meshwit.client.each.study_inputs import grid_sources, named_values, table_s
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.programs.caller_folder import CommandOptions
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions
 from meshwit.programs.messages import RunReply
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
@@ -116,6 +116,14 @@ class CommandJob:
         for order, run in enumerate(self._remaining(slots)):
             values = Inputs(run.values, run.number, order % slots + 1)
             printer.add(EndedRun(order, values, self._given.template.command(values, os.path.lexists), RunReply()))
+
+    def sent_files(self, options: CommandOptions) -> set[str]:
+        """The files that the runs would take to other devices."""
+        folder, files = CallerFolder(Path.cwd(), self._store, dict(os.environ), local=True), set()
+        for run in self._remaining(usable_cores()):
+            command = self._given.template.command(Inputs(run.values, run.number), os.path.lexists)
+            files.update(folder.prepare(command, run.values, options).sent_files)
+        return files
 
     def run(
         self,

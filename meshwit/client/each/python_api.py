@@ -41,6 +41,8 @@ def each(
     here: bool = False,
     title: str = "",
     priority: int = 0,
+    borrow: bool = False,
+    verify_all: bool = False,
     on_row: Callable[[dict[str, Any]], object] = lambda _: None,
     **resources: Any,
 ) -> list[dict[str, Any]]:
@@ -84,9 +86,8 @@ def each(
     options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout)
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
-    placement = Placement(
-        requires, parse_resources(**resources), duplicates=duplicates, queue=JobOptions(title, priority)
-    )
+    queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all)
+    placement = Placement(requires, parse_resources(**resources), duplicates=duplicates, queue=queue)
     streams = job_streams(text, options, placement, log_warning, here=here)
     rows: dict[int, dict[str, Any]] = {}
 

@@ -9,13 +9,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from meshwit.bench.program_requirements import installed_requirement
 from meshwit.bench.resources import Resources
+from meshwit.client.jobs.borrowing import NEEDS_PEER
 from meshwit.client.streams import WINDOW_MAX, Stream
 from meshwit.codec import Codec
-from meshwit.events import PeersLeftOut, StreamEvent
+from meshwit.events import Borrowed, PeersLeftOut, StreamEvent
 from meshwit.lazy import lazy_module
+from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.calling_program import CallingProgram
 
 if TYPE_CHECKING:
@@ -59,6 +62,9 @@ class RunStreams:
         self, peer: ControlClient | None, name: str, placement: Placement, warn: Callable[[str], None]
     ) -> None:
         self.peer = peer
+        self.borrows, self.borrowed = placement.queue is not None and placement.queue.borrow, BorrowedWork()
+        if self.borrows and peer is None:
+            raise PeerError(*NEEDS_PEER)
         self.store = BlobStore(user_folder())
         self._placement, self._warn = placement, warn
         self._calling = CallingProgram(uuid.uuid4().hex, environment=current_environment().variables, name=name)
@@ -108,6 +114,8 @@ class RunStreams:
         return remote_streams.open_stream(self.peer, asked, Codec([self.store.wire_type()]), on_event)
 
     def _show(self, event: StreamEvent) -> None:
+        if isinstance(event, Borrowed):
+            self.borrowed.note(event)
         for name, reason in event.peers.items() if isinstance(event, PeersLeftOut) else ():
             if name not in self._left_out:
                 self._left_out.add(name)

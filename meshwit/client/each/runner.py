@@ -32,6 +32,8 @@ AHEAD_PER_SLOT: Final = 64
 """Runs submitted ahead. Fewer leave slots idle between short runs; more read files long before they are needed."""
 AHEAD_BYTES_MAX: Final = 500_000_000
 """With more unfinished input, each slot has only one run waiting."""
+AHEAD_BORROWING: Final = 4096, 10 * AHEAD_BYTES_MAX
+"""Both limits with lenders, whose runs stay unfinished until all submitted runs have been verified."""
 POLL_S: Final = 0.1
 RENEW_S: Final = 600.0
 """Interval for marking the blobs of waiting runs as used, which protects them from eviction."""
@@ -131,8 +133,8 @@ class Runner:
 
     def notes(self) -> list[str]:
         """What the user should know about how the runs saw the folder."""
-        lines = []
-        if self._in_place and not self._streams.is_alone:
+        lines = list(self._streams.borrowed.lines())
+        if self._in_place and (self._streams.borrows or not self._streams.is_alone):
             lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self._folder.unlisted:
             lines.append(
@@ -165,7 +167,8 @@ class Runner:
             return False
         if self._halting.when != "never" or self._plan.template.uses_slot:
             return count < slots  # a submitted run cannot be withdrawn
-        return count < 2 * slots or (count < AHEAD_PER_SLOT * slots and sum(self._sizes.values()) < AHEAD_BYTES_MAX)
+        runs_max, bytes_max = AHEAD_BORROWING if self._streams.borrows else (AHEAD_PER_SLOT * slots, AHEAD_BYTES_MAX)
+        return count < 2 * slots or (count < runs_max and sum(self._sizes.values()) < bytes_max)
 
     def _submit(self, one: _Try) -> None:
         plan, run = self._plan, one.run

@@ -95,7 +95,7 @@ class LocalStream(Stream):
             match self._outcomes.get():
                 case list(outcomes):
                     self._came(outcomes)
-                case events.Printed() | events.PeersLeftOut() as event:
+                case events.Printed() | events.PeersLeftOut() | events.Borrowed() as event:
                     self._happened(event)
                 case end:
                     self._ended(end)

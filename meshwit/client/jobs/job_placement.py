@@ -17,6 +17,7 @@ import msgspec
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.console import log_warning
 from meshwit.client.device.in_process_peer import ensure_peer
+from meshwit.client.jobs.borrowing import NEEDS_PEER
 from meshwit.client.jobs.sources import ScriptSource
 from meshwit.client.working_alone import in_task, warn_unusable_members
 from meshwit.codec import Codec, WireType
@@ -139,6 +140,8 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
     result = _send_to_peer(request, send)
     if result is None and request.options.get("queue", NO_OPTIONS).is_scheduled:
         raise PeerError("only a peer can start a job later", "start it with `meshwit up`, and leave out --here")
+    if result is None and request.options.get("queue", NO_OPTIONS).borrow:
+        raise PeerError(*NEEDS_PEER)
     return result
 
 

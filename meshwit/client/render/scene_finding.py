@@ -57,6 +57,7 @@ class FoundScene(NamedTuple):
     devices: Mapping[str, Mapping[str, object]]
     source: str
     store: Callable[[bool], StoredScene]
+    files: Sequence[Path]
 
     def devices_with(self, versions: Sequence[Version], *, own: bool = False) -> list[str]:
         """Names of devices with one of these versions; with `own`, only those with the same owner."""
@@ -114,6 +115,7 @@ def find_scene(
         devices,
         digest_of([content, *used.files], used.colours),
         cache(partial(_store, baking, file, content, used, plan)),
+        [file.resolve(), *used.files],
     )
 
 
@@ -179,7 +181,7 @@ def _inspect_remotely(
         return split_caches(stored, blobs, plan.reads if by_frame else [])
 
     versions = versions_for(version_for_opening(stored.scene.path), plan.needs, devices)
-    return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready))
+    return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready), files)
 
 
 def _devices(executor: Executor) -> dict[str, Mapping[str, object]]:

@@ -10,6 +10,7 @@ import msgspec
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
+from meshwit.client.jobs.borrowing import NEEDS_PEER, show_plan
 from meshwit.client.render.frame_jobs import frames_of_job
 from meshwit.client.render.frame_making import RenderRun, Work
 from meshwit.client.render.scene_finding import find_scene
@@ -34,6 +35,7 @@ def render_scene(
     unsaved: Path | None = None,
     ignore_missing: bool = False,
     queue: JobOptions = NO_OPTIONS,
+    only_plan: bool = False,
 ) -> None:
     """Render a scene and save its frames. The arguments are the options of `meshwit render`. Raises CommandError.
 
@@ -45,6 +47,8 @@ def render_scene(
         with Executor() as executor:
             if executor.here and queue.is_scheduled:
                 raise CommandError("only a peer can start a render later", "start it: meshwit up --background")
+            if executor.here and queue.borrow:
+                raise CommandError(*NEEDS_PEER)
             found = find_scene(
                 executor, file, settings.scene, settings.camera, frames, ignore_missing=ignore_missing, unsaved=unsaved
             )
@@ -53,6 +57,11 @@ def render_scene(
             if plan.scripts and not trust:
                 shown = ", ".join(plan.scripts[:SHOWN_MAX])
                 console.say(f"Python code of the scene does not run without --trust: {shown}")
+            if runs_scripts and queue.borrow:
+                raise CommandError("lenders do not run the Python code of a scene", "leave out --trust or --borrow")
+            if only_plan:
+                show_plan(found.files, queue, "the paths of these files, baked simulations and the rendered frames")
+                return
             if cut and plan.uncut:
                 raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
             versions = found.versions if fast else found.versions[:1]

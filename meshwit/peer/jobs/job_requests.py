@@ -21,7 +21,7 @@ from meshwit.bench.resources import (
 from meshwit.bench.score_cache import default_folder, write_whole
 from meshwit.codec import Codec, CodecError
 from meshwit.environments.descriptions import DEFAULT_BYTES_MAX
-from meshwit.events import JobEvent, PeersLeftOut, Printed, StreamEvent
+from meshwit.events import JobEvent, Printed, StreamEvent
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used
@@ -89,6 +89,8 @@ class JobRequests:
     def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
         self.engine = engine
         self.refuses = False
+        self.check_borrowing: Callable[[str], None] = lambda _guest: None
+        """Raises PeerError if a job cannot borrow."""
         self._compiling = 0
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
@@ -157,6 +159,8 @@ class JobRequests:
             asked.queue.check()
         except ValueError as error:
             raise PeerError(str(error)) from None
+        if asked.queue.borrow:
+            self.check_borrowing(asked.guest)
         program = await self._compiled(asked)
         name = asked.job or next(iter(program.jobs))
         if name not in program.jobs:
@@ -195,6 +199,8 @@ class JobRequests:
         self._check_takes_work()
         if asked.queue is not None:
             asked.queue.check()
+            if asked.queue.borrow:
+                self.check_borrowing("")
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
         self.engine.mesh.need_rates([task.activity.name])
         resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
@@ -213,12 +219,15 @@ class JobRequests:
         def tell(event: JobEvent) -> None:
             if isinstance(event, Printed) and event.peer == self.engine.leader_service.name:
                 on_event(msgspec.structs.replace(event, peer=stream.device))
-            elif isinstance(event, Printed | PeersLeftOut):
+            elif isinstance(event, StreamEvent):
                 on_event(event)
 
         if asked.calling is not None:
             job.feed.watch(tell, after=0)  # the first ones came as it started
             self.known_jobs.programs.opened(job)
+        if queue is not None and queue.borrow:
+            job.borrows, job.verifies_all = True, queue.verify_all
+            self.engine.leader_service.on_borrowing(job)
         return stream
 
     def _check_takes_work(self) -> None:

@@ -174,6 +174,8 @@ class ReplicatedJobs:
             file_tasks=file_tasks,
             title=queue.title,
             priority=queue.priority,
+            borrow=queue.borrow,
+            verify_all=queue.verify_all,
             guest=guest,
         )
         return spec, buffers
@@ -221,6 +223,7 @@ class ReplicatedJobs:
             leader.on_process_lost = partial(self._restart, spec.id)
         running.started = spec.started_at
         running.submitter, running.ticket = spec.submitter, spec.ticket
+        running.borrows, running.verifies_all = spec.borrow, spec.verify_all
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
         self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)

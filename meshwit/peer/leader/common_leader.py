@@ -25,6 +25,7 @@ from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
+from meshwit.peer.leader.verification.verifier import Verifier
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
@@ -71,6 +72,7 @@ class Leader(abc.ABC):
         self._effects: list[Effect] = []
         self.journal_effects = JournalEffects(self._effects, on=replicated)
         self._dispatcher = Dispatcher(self._effects, owners or {}, self.journal_effects, self._give_up)
+        self.verifier = Verifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
             self._dispatcher.joined(worker, 0.0)
 
@@ -186,11 +188,26 @@ class Leader(abc.ABC):
         if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)
             self._unanswered = self._unanswered.plus(size)
-        if self.timeline is not None:
+        if self.timeline is not None and numbers and peer not in step.lenders:
             useful = numbers if recorded.fresh is numbers else {*recorded.fresh, *recorded.retried, *recorded.final}
             self.timeline.ran((name, worker), step.activity, numbers, seconds, useful, faults, at)
         self._recorded(step, recorded, faults, peer, now)
         return self._after(now)
+
+    def borrowing_step(self, step: int, peer: PeerId) -> StepRun | None:
+        """A running step that lenders have joined, if the peer was given items of it."""
+        running = self._given(step, peer)
+        return running if running is not None and running.lenders else None
+
+    def party_blocked(self, party: str, now: float) -> list[Effect]:
+        """Discard the held results of a party that a person or another job has blocked."""
+        self.verifier.reject(party, "was blocked during the job", now, blocked=True)
+        return self._after(now)
+
+    def _verify(self, now: float) -> None:
+        self.verifier.advance(now)
+        if self.verifier.failure and self.leads:
+            self._end_with(Failure(self.verifier.failure), now)
 
     def worker_died(self, step: int, peer: PeerId, worker: int, cause: str, now: float) -> list[Effect]:
         """Notify watchers that a worker process died; its tasks are reported separately."""

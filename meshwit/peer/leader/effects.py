@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -12,6 +12,7 @@ from meshwit.events import JobEvent
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
+from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.script.journal import Answer
@@ -146,6 +147,40 @@ class RecordSleep(msgspec.Struct, frozen=True):
     until: float
 
 
+class ItemResult(NamedTuple):
+    """What a worker reported about one item."""
+
+    number: int
+    value: Any
+    seconds: float
+    output: str = ""
+    warnings: Sequence[ActivityWarning] = ()
+
+
+class ReleaseResults(msgspec.Struct, frozen=True):
+    """Give the leader results of a lender that were held for verification; see `value_effects.take_released`."""
+
+    step: int
+    peer: PeerId
+    results: list[ItemResult]
+
+
+class CreditLender(msgspec.Struct, frozen=True):
+    """Acknowledge accepted results. `own_s` is the time that they would have taken on members, at `cores` each."""
+
+    peer: PeerId
+    items: int
+    own_s: dict[PeerId, float]
+    cores: int
+
+
+class BlockLender(msgspec.Struct, frozen=True):
+    """Block a party after a confirmed mismatch."""
+
+    party: str
+    reason: str
+
+
 class JobEnded(msgspec.Struct, frozen=True):
     """Handle the end of the job, which has its outcome."""
 
@@ -153,7 +188,8 @@ class JobEnded(msgspec.Struct, frozen=True):
 RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
 Effect: TypeAlias = (
     PrepareStep | Assign | SendToWorker | StepOver | RunInline | EmitEvent | DeliverOutcomes | JobEnded | RecordEffect
-)
+    | ReleaseResults | CreditLender | BlockLender
+)  # fmt: skip
 
 
 class WorkerReport(msgspec.Struct, frozen=True):

@@ -193,7 +193,7 @@ class JobLeader(Leader):
     def next_deadline(self) -> float | None:
         """Time at which `tick` is due."""
         wakes = None if self.paused else self._waits.next_end()
-        due = (self._reporter.due, wakes, self._dispatcher.next_deadline())
+        due = (self._reporter.due, wakes, self._dispatcher.next_deadline(), self.verifier.due)
         return min((each for each in due if each is not None), default=None)
 
     # --- work that others did ----------------------------------------------------------------------------------
@@ -313,6 +313,7 @@ class JobLeader(Leader):
     # --- the interpreter ---------------------------------------------------------------------------------------
 
     def _after(self, now: float) -> list[Effect]:
+        self._verify(now)
         for ended in self._steps.take_ended(now):
             self._answer_step(ended)
         return self._go_on(now)

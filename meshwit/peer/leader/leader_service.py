@@ -25,6 +25,8 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.leader.effects import (
+    BlockLender,
+    CreditLender,
     DeliverOutcomes,
     Effect,
     EmitEvent,
@@ -35,6 +37,7 @@ from meshwit.peer.leader.effects import (
     RecordIntent,
     RecordResults,
     RecordSleep,
+    ReleaseResults,
     RunInline,
     SendToWorker,
     StepOver,
@@ -55,7 +58,14 @@ from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
-from meshwit.peer.leader.value_effects import attach_files, call_inline, fail_unencodable, learn_from_step, open_folder
+from meshwit.peer.leader.value_effects import (
+    attach_files,
+    call_inline,
+    fail_unencodable,
+    learn_from_step,
+    open_folder,
+    take_released,
+)
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.leader.worker_reports import Fetch, WorkerReports
@@ -122,6 +132,9 @@ class LeaderService:
         self.jobs: list[RunningJob] = []
         self.ended = EndedJobs()
         self.on_change: Callable[[RunningJob], None] = lambda _: None
+        self.on_borrowing: Callable[[RunningJob], None] = lambda _: None
+        """Called with a job that may borrow, when it starts here and when it ends."""
+        self.on_verdict: Callable[[CreditLender | BlockLender], None] = lambda _: None
         self.owners = owners
         self.blobs: BlobSource | None = None
         """Stores the files of tasks; None in simulations, whose jobs have no folder."""
@@ -215,6 +228,8 @@ class LeaderService:
         self.on_change(running)
         self.apply(running.leader, open_folder, running.roots, running.run_start)
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
+        if running.borrows:
+            self.on_borrowing(running)
 
     def step_down(self, running: RunningJob, *, over: bool = False) -> None:
         """Stop leading a job that another peer leads now, or has led to its end (`over`); it has no outcome here."""
@@ -352,6 +367,10 @@ class LeaderService:
                 case RunInline():
                     assert not isinstance(job.leader, LeaderProxy)
                     pending += job.leader.inline_answered(effect.path, self._call_inline(effect), self._loop.time())
+                case ReleaseResults():
+                    pending += self.apply(job.leader, take_released, effect)
+                case CreditLender() | BlockLender():
+                    self.on_verdict(effect)
                 case DeliverOutcomes(outcomes=outcomes):
                     assert job.on_outcomes is not None
                     job.on_outcomes(outcomes)
@@ -390,6 +409,8 @@ class LeaderService:
             del self._steps[step]
             self._forget(step)
         job.ended.set()
+        if job.borrows:
+            self.on_borrowing(job)
 
     def _forget(self, step: int) -> None:
         self._held.forget(step)

@@ -67,6 +67,7 @@ class RunningJob:
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer it was submitted on.
         ticket: its place in the queue; None on a peer that stores no jobs.
+        borrows, verifies_all: see `JobOptions`.
         failed_before: commands that failed before the job was resumed.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
@@ -97,6 +98,7 @@ class RunningJob:
         self.latest_file: events.ItemFile | None = None
         self.epoch = self.rank = 0
         self.released = False
+        self.borrows = self.verifies_all = False
         self.submitter: PeerId | None = None
         self.ticket: JobTicket | None = None
         self.failed_before: set[tuple[int, ...]] = set()

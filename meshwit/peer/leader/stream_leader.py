@@ -43,6 +43,8 @@ IN_FLIGHT_MAX: Final = 8192
 STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)
 """Batches are shorter because the size of items is known from samples only."""
 REPORT_INTERVAL_S: Final = 0.1
+NEXT_ITEMS_S: Final = 0.5
+"""Time for the caller to send more items, before an idle stream releases the results of lenders."""
 FOREIGN: Final = (
     "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
     "--sandbox` there, or `meshwit up --allow-pickle` on both devices, lets it run your code"
@@ -107,6 +109,7 @@ class StreamLeader(Leader):
         )  # fmt: skip
         if for_program:
             self._step.judge = next((worker.id for worker in workers if worker.home), self._step.judge)
+        self.verifier.grace_s = NEXT_ITEMS_S
         self.explanations = {1: self._step}
         self._queue: deque[Any] = deque()
         self.direct = 0
@@ -206,7 +209,7 @@ class StreamLeader(Leader):
         """Handle a worker that refuses the step; the stream fails if no other can run it."""
         if self._dispatcher.refused(step, peer, reason, now):
             self._report_excluded(now)
-            if not (self._step.workers or self._step.away):
+            if not self._step.has_members:
                 refusals = {self._name_of(each): why for each, why in self._step.refused.items()}
                 self._fail(none_left(self._step.activity, refusals), now)
         return self._after(now)
@@ -220,7 +223,9 @@ class StreamLeader(Leader):
 
     def next_deadline(self) -> float | None:
         """Time at which `tick` is due."""
-        due = [each for each in (self._report_due, self._dispatcher.next_deadline()) if each is not None]
+        due = [
+            each for each in (self._report_due, self._dispatcher.next_deadline(), self.verifier.due) if each is not None
+        ]
         return min(due, default=None)
 
     def variables(self) -> dict[str, Any]:
@@ -265,7 +270,7 @@ class StreamLeader(Leader):
         """The worker, with the capabilities it offers a caller of the same owner."""
         is_trusted = self._trusts(worker)
         (self._untrusted.discard if is_trusted else self._untrusted.add)(worker.id)
-        if not self._for_program or worker.capabilities is None:
+        if not self._for_program or worker.capabilities is None or worker.lender:
             return worker
         capabilities = dict(worker.capabilities)
         if Permission.RUN_ANY_CODE in self._permissions(worker):
@@ -306,7 +311,8 @@ class StreamLeader(Leader):
                 self._allow_for_size(items)
                 self._dispatcher.carry_out(self._step, self._step.append(items, now), now)
                 self._report_soon(now)
-            if self._closed and not self._queue and not self.in_flight:
+            self._verify(now)
+            if self.leads and self._closed and not self._queue and not self.in_flight:
                 self._report(now)
                 self._end(JobState.COMPLETED, events.Completed(at=now - self._started))
         return self._take_effects()
@@ -359,7 +365,7 @@ class StreamLeader(Leader):
 
     def _report(self, now: float) -> None:
         self._report_due = None
-        done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
+        done_by = {self._name_of(peer): count for peer, count in self._step.progress_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
         total = event.total if self._closed else max(event.total, self._expected)
         event = msgspec.structs.replace(event, total=total, failed=max(event.failed, self._failed))

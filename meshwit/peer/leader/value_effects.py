@@ -4,32 +4,51 @@ from __future__ import annotations
 
 import array
 from collections.abc import Mapping, Sequence
+from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
-from meshwit.files.ledger import pack_uses
+from meshwit.files.ledger import FileAccess, pack_uses
 from meshwit.files.received_files import PREPARED_RUN
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
 from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
+from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import as_output, collect_warnings
+from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
+from meshwit.model.outsiders import is_outsider
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.common_leader import Leader
-from meshwit.peer.leader.effects import Effect, EncodedTask, PrepareStep, RunInline, StepOver, WorkerReport
+from meshwit.peer.leader.effects import (
+    Effect,
+    EncodedTask,
+    ItemResult,
+    PrepareStep,
+    ReleaseResults,
+    RunInline,
+    StepOver,
+    WorkerReport,
+)
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
-from meshwit.peer.protocol.tasks import TaskResults
+from meshwit.peer.leader.steps.step_run import StepRun
+from meshwit.peer.protocol.tasks import NO_ITEMS, TaskResults
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
 from meshwit.peer.sched.effects import Assign
+
+if TYPE_CHECKING:
+    from meshwit.peer.leader.verification import value_comparison
+else:
+    value_comparison = lazy_module("meshwit.peer.leader.verification.value_comparison")
 
 
 def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
@@ -143,15 +162,89 @@ def take_report(
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
     for item, warnings in done.warnings.items():
         outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
+    if step := leader.borrowing_step(done.step, report.peer):
+        read = _verify(leader, codec, now, step, report, read, outputs)
+        usable = set(read.numbers)
+        outputs = {item: text for item, text in outputs.items() if item in usable}
+        warnings = {item: each for item, each in done.warnings.items() if item in usable}
+        done = msgspec.structs.replace(done, warnings=warnings, files=done.files if usable else b"")
+    effects, read = _accept(leader, now, WorkerReport(report.peer, done, ()), read, outputs)
+    return effects, WorkerReport(report.peer, report.done, report.buffers, read.unfit, read.values)
+
+
+def _accept(
+    leader: Leader, now: float, report: WorkerReport, read: ReportedResults, outputs: dict[int, str]
+) -> tuple[list[Effect], ReportedResults]:
+    done = report.done
     effects = leader.take_notes(report.peer, done, now) if done.warnings or done.files else []
     if isinstance(leader, JobLeader):
         written, read = _write_files(leader, report, read, now)
         effects += written
+    if read.faults and is_outsider(report.peer) and (step := leader.borrowing_step(done.step, report.peer)):
+        leader.verifier.recompute(step, read.faults)
+        results = map(ItemResult, read.numbers, read.values, read.seconds)
+        read = _as_reported([each for each in results if each.number not in read.faults], {})
     effects += leader.results(
         done.step, report.peer, read.numbers, read.values, read.seconds, read.faults, outputs, done.worker, now,
         read.size,
     )  # fmt: skip
-    return effects, WorkerReport(report.peer, done, report.buffers, read.unfit, read.values)
+    return effects, read
+
+
+def _verify(
+    leader: Leader, codec: Codec, now: float, step: StepRun, report: WorkerReport, read: ReportedResults,
+    outputs: dict[int, str],
+) -> ReportedResults:  # fmt: skip
+    """Show the verifier a report of a step with lenders; returns the part that the leader may use now."""
+    peer, done = report.peer, report.done
+    kind = value_comparison.RunComparison if step.settings.runs_programs else value_comparison.ValueComparison
+    results = [
+        ItemResult(item, value, seconds, outputs.get(item, ""), done.warnings.get(item, ()))
+        for item, value, seconds in zip(read.numbers, read.values, read.seconds, strict=True)
+    ]
+    if peer in step.lenders:
+        failed = read.faults if _has_sent_blobs(codec, read.values, done) else set(read.numbers)
+        error = one_line(next((each.message for each in read.faults.values()), ""), 200)
+        size = len(done.header) + sum(map(len, report.buffers)) + sum(map(len, done.outputs.values()))
+        items, took = leader.verifier.lender_reported(step, peer, results, error, failed, size, kind(codec), now)
+        if leader.timeline is not None and items:
+            leader.timeline.ran(
+                (leader.names[peer], done.worker), step.activity, items, took, items, {}, leader.elapsed(now)
+            )
+        return ReportedResults([], [], [], {}, True)
+    good = [each for each in results if each.number not in read.faults]
+    withheld = leader.verifier.member_reported(step, peer, good, kind(codec), now)
+    return _as_reported([each for each in results if each.number not in withheld], read.faults) if withheld else read
+
+
+def _has_sent_blobs(codec: Codec, values: Sequence[Any], done: TaskResults) -> bool:
+    """False if a value names a blob that did not come with it, and so may be any file in this device's store."""
+    try:
+        return set(codec.encode_with_blobs(list(values)).blobs) <= set(done.blobs)
+    except Exception:  # a controller's own types may raise anything
+        return False
+
+
+def _as_reported(results: Sequence[ItemResult], faults: dict[int, TaskFault]) -> ReportedResults:
+    numbers, values, seconds = ([each[field] for each in results] for field in range(3))
+    return ReportedResults(numbers, values, seconds, faults, True, size_of([values], sampled=True))
+
+
+def take_released(leader: Leader, _: Codec, now: float, effect: ReleaseResults) -> list[Effect]:
+    """Give the leader the results of a lender. The files that they read are listed here, not by the lender."""
+    if (step := leader.borrowing_step(effect.step, effect.peer)) is None:
+        return []
+    results, name = effect.results, leader.names[effect.peer]
+    if step.settings.runs_programs:
+        results = [each._replace(value=value_comparison.with_device(each.value, name)) for each in results]
+    items = [step.items[each.number] for each in results]
+    paths = step.paths.read_by(chain.from_iterable(items) if step.settings.grouping else items) if step.paths else []
+    done = TaskResults(
+        effect.step, NO_ITEMS, b"", b"", files=pack_uses([FileAccess.READ + path for path in paths]),
+        warnings={each.number: list(each.warnings) for each in results if each.warnings},
+    )  # fmt: skip
+    outputs = {each.number: each.output for each in results if each.output}
+    return _accept(leader, now, WorkerReport(effect.peer, done, ()), _as_reported(results, {}), outputs)[0]
 
 
 def call_inline(offer: Offer, effect: RunInline) -> Answer:

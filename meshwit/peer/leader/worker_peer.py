@@ -14,6 +14,24 @@ from meshwit.peer.sched.rate_model import RatePrior
 UNKNOWN_SPEED = RatePrior(1.0, 0.7)
 
 
+class Lender(msgspec.Struct, frozen=True):
+    """How a job uses a device of another mesh.
+
+    Attributes:
+        party, name: see `Outsider`.
+        kinds: the kinds of work that it offers.
+        secret: keeps the lender from predicting the sample.
+        record: the number of results that this mesh has accepted from the party.
+    """
+
+    party: str
+    name: str
+    kinds: tuple[str, ...]
+    secret: bytes
+    record: int = 0
+    verify_all: bool = False
+
+
 class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     """A peer that may run tasks.
 
@@ -41,6 +59,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     path: NetworkPath | None = None
     ends_at: float | None = None
     """When a temporary peer will leave, by the leader's clock."""
+    lender: Lender | None = None
 
     @property
     def takes_files(self) -> bool:

@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias, assert_never
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import is_outsider
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy
@@ -140,7 +141,7 @@ class WorkerReports:
     async def _take_with_blobs(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer]) -> None:
         """Accept results once their blobs are local, so that the worker may leave."""
         reason = await self._fetch(report.blobs, [peer])
-        if reason and peer not in self._workers:
+        if reason and peer not in self._workers and not is_outsider(peer):
             return  # it is gone, and its items run elsewhere
         if not reason:
             self._origins.made(report.blobs, peer)

@@ -210,6 +210,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     title: str = ""
     priority: int = 0
     guest: str = ""
+    borrow: bool = False
+    verify_all: bool = False
 
     @property
     def ticket(self) -> JobTicket:

@@ -27,7 +27,7 @@ from meshwit.peer.sched.batch_assignment import BatchAssignment
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality, GroupedPending, MovingForecast
-from meshwit.peer.sched.effects import Effect, Share, StepDone, TakeBack
+from meshwit.peer.sched.effects import Assign, Effect, Share, StepDone, TakeBack
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.initial_shares import opening, shares
 from meshwit.peer.sched.item_reports import ItemReports
@@ -60,6 +60,7 @@ _WORDS: Final = {
     Reason.FETCHED: "it lacks the data, but moving it takes less time than waiting for a peer that has it",
     Reason.LEARNING: "the first items go to all peers, to measure how long they take",
     Reason.ELSEWHERE: "the item failed on another peer, and is tried here before it counts as failed",
+    Reason.REPEATED: "a lender had it, and its result is verified or replaced here",
     Reason.ADOPTED: "it already had the item when this leader took over",
 }
 
@@ -319,6 +320,38 @@ class GridScheduler:
                 self.ledger.batches[given.batch].asked = True  # it stays there: its first peer may be free
                 effects.append(given)
         return effects + self._after(holder, now)
+
+    def room_for_repeats(self, unfit: Collection[PeerId], avoided: Collection[PeerId]) -> tuple[PeerId, int] | None:
+        """The peer that should `repeat` items next, and how many; None while all have enough waiting."""
+        forecast, work = self._forecast, self._stragglers.total_work / max(1, self._count - self._known)
+
+        def rank(holder: Holder) -> tuple[bool, float]:
+            return holder.peer in avoided, (holder.held_work / holder.slots + work) * forecast.pace_s(holder)
+
+        best = min((each for each in forecast.working() if each.peer not in unfit), key=rank, default=None)
+        if best is None or len(best.queue) > 2 * best.slots:
+            return None
+        fitting = int(self.config.batch_s / max(1e-9, work * forecast.pace_s(best))) if best.rate.count else 1
+        return best.peer, max(1, min(fitting, self.config.batch_items_max))
+
+    def repeat(self, peer: PeerId, items: Sequence[int], now: float) -> list[Effect]:
+        """Run settled items again on a peer. They move only if that peer leaves, freezes or loses its slots."""
+        self._done = False
+        self.ledger.reopen(items)
+        batch = self._assignment.book(self._holders[peer], items, self._pending.work_of(items), Reason.REPEATED, now)
+        batch.asked = True
+        return [Assign(peer, batch.number, items)]
+
+    def observed_s(self, peer: PeerId, items: Sequence[int], claimed: Sequence[float], now: float) -> list[float]:
+        """The durations that a peer claims for items, limited to what this side has seen. Call before `finished`."""
+        seconds = []
+        for item, claim in zip(items, claimed, strict=True):
+            least = most = self._forecast.pace_s(self._holders[peer]) * self._pending.work_of((item,))
+            if batch := self.ledger.run_of(item, peer):
+                most = now - batch.given_at
+                least = (now - batch.since if batch.started else most) / len(items)
+            seconds.append(min(most, max(least, claim)))  # in this order, NaN loses
+        return seconds
 
     def has_other(self, unfit: Set[PeerId]) -> bool:
         """True if a peer outside `unfit` can accept items now."""

@@ -44,6 +44,7 @@ class Reason(IntEnum):
     FETCHED = 9
     ADOPTED = 10
     ELSEWHERE = 11
+    REPEATED = 12
 
 
 class GivenBatch:
@@ -229,6 +230,19 @@ class StepLedger:
             if batch is not None and batch.owner.peer == peer:
                 return batch
         return None
+
+    def is_held_by(self, item: int, peer: PeerId) -> bool:
+        """True if a peer has an unsettled item, or was running it when it was believed frozen."""
+        if not 0 <= item < len(self.states) or self.states[item] >= ItemState.FINISHED:
+            return False
+        if (ghost := self.abandoned.get(item)) is not None and ghost.peer == peer:
+            return True
+        return self.states[item] == ItemState.HELD and self.run_of(item, peer) is not None
+
+    def reopen(self, items: Sequence[int]) -> None:
+        """Undo `settle`; the items must be given to a peer at once."""
+        self.finished -= sum(self.states[item] == ItemState.FINISHED for item in items)
+        self.unsettled += len(items)
 
     def other_run(self, item: int, batch: GivenBatch) -> GivenBatch | None:
         """The other batch that has the item."""

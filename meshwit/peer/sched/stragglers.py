@@ -139,7 +139,7 @@ class Stragglers:
             (now + forecast.remaining_s(batch, now), batch)
             for holder in forecast.working()
             for batch in holder.running.values()
-            if batch.twin < 0
+            if batch.twin < 0 and self._ledger.batch_reason[batch.number] != Reason.REPEATED
         ]
         late.sort(key=lambda each: (-each[0], each[1].number))
         effects: list[Effect] = []

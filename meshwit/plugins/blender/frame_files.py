@@ -37,6 +37,8 @@ def unbundle_files(one: Blob, folder: str, name: str, blobs: BlobSource) -> list
         return [SceneFileValue(folder, name, one)]
     try:
         with zipfile.ZipFile(one.path) as archive:
+            if any(each.compress_type != zipfile.ZIP_STORED for each in archive.infolist()):
+                raise zipfile.BadZipFile("it is compressed, so it may have any size")
             listed = json.loads(archive.read(_LIST))
             return [
                 SceneFileValue(str(there), str(own), blobs.put(archive.read(str(number)), str(kind)))

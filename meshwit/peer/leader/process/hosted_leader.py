@@ -25,6 +25,7 @@ from meshwit.peer.leader.effects import (
     PrepareStep,
     RecordAnswer,
     RecordResults,
+    ReleaseResults,
     RunInline,
     StepOver,
     WorkerReport,
@@ -203,6 +204,8 @@ class HostedLeader:
                         pending += value_effects.fail_unencodable(self._leader, codec, time.monotonic(), effect, batch)
                     else:
                         encoded.append(replace(effect, items=batch))
+                case ReleaseResults():
+                    pending += value_effects.take_released(self._leader, codec, time.monotonic(), effect)
                 case StepOver():
                     self._sent_tasks.discard(effect.step)
                     prints = value_effects.learn_from_step(codec, effect, self._speeds, self._durations)

@@ -103,6 +103,7 @@ class LeaderProxy:
     printed = _forward(JobLeader.printed)
     refused = _forward(JobLeader.refused)
     worker_died = _forward(JobLeader.worker_died)
+    party_blocked = _forward(JobLeader.party_blocked)
     held = _forward(JobLeader.held)
     intended = _forward(JobLeader.intended)
     begin_paused = _forward(JobLeader.begin_paused)

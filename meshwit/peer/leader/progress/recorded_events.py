@@ -59,4 +59,6 @@ def recorded_events(news: Iterable[bytes]) -> list[events.JobEvent]:
 def _is_for_successors(event: events.JobEvent) -> bool:
     if isinstance(event, events.ItemFailed):
         return event.retried
-    return isinstance(event, events.Printed | events.Traced | events.WorkerDied | events.LeaderChanged)
+    return isinstance(
+        event, events.Printed | events.Traced | events.WorkerDied | events.LeaderChanged | events.Borrowed
+    )

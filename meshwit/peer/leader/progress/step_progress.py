@@ -28,15 +28,16 @@ class StepProgress:
         """Build the event for now; `peers` is items done by peer name, `at` seconds since the job started."""
         while len(self._seen) > 1 and self._seen[1][0] <= now - RATE_WINDOW_S:
             self._seen.popleft()
-        since, done = self._seen[0]
-        rate = (step.done - done) / (now - since) if now > since else 0.0
-        self._seen.append((now, step.done))
-        estimate = step.remaining.estimate(step.total - step.done, step.slots)
+        since, before = self._seen[0]
+        done = step.done + sum(step.held.values())
+        rate = (done - before) / (now - since) if now > since else 0.0
+        self._seen.append((now, done))
+        estimate = step.remaining.estimate(step.total - done, step.slots)
         likely, low, high = estimate if estimate is not None else (None, None, None)
         return Progressed(
             at=at,
             step=self.number,
-            done=step.done,
+            done=done,
             failed=step.failed,
             total=step.total,
             rate=rate,

@@ -188,7 +188,7 @@ class JobSteps:
         if step is None or not self._dispatcher.refused(number, peer, reason, now):
             return None
         self._reporter.left_out(step, now)
-        if step.workers or step.away or step.ended:
+        if step.has_members or step.ended:
             return None
         self.close(step, cancel=True)
         refusals = {self._dispatcher.names.get(each, ""): why for each, why in step.refused.items()}

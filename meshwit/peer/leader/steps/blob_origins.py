@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import is_outsider
 from meshwit.peer.protocol.tasks import BlobRef
 
 MAKERS_MAX: Final = 16_384
@@ -20,8 +21,8 @@ class BlobOrigins:
         self._makers: dict[str, PeerId] = {}
 
     def made(self, blobs: Iterable[BlobRef], peer: PeerId) -> None:
-        """Record the producer of blobs, evicting the oldest entries over the limit."""
-        for name, _ in blobs:
+        """Record the producer of blobs, evicting the oldest entries over the limit. Lenders serve no members."""
+        for name, _ in () if is_outsider(peer) else blobs:
             self._makers.pop(name, None)
             self._makers[name] = peer
         while len(self._makers) > MAKERS_MAX:

@@ -36,6 +36,9 @@ BARRED_S: Final = 30.0
 """Initial bar, doubled on each repeat for the same peer and step. Shorter fails more items; longer idles a device
 that was fixed."""
 
+BORROWED_ITEMS_MIN: Final = 3
+"""In a smaller step, all that a lender computes would be recomputed."""
+
 
 class GiveUpItems(Protocol):
     """Callback for items abandoned because their peers were lost mid-run, each with its error."""
@@ -80,6 +83,8 @@ class Dispatcher:
         self._calls: Counter[PeerId] = Counter()
         """Open single calls by the peer that has them."""
         self.paused = False
+        self.has_borrowed = False
+        self._dropped_parties: set[str] = set()
 
     # --- steps -------------------------------------------------------------------------------------------------
 
@@ -91,8 +96,7 @@ class Dispatcher:
         """
         if step.number not in self.steps:
             step.settings = with_programs(step.settings, activities, self.workers.values())
-        willing = (each for each in self.workers.values() if each.id not in step.refused)
-        eligible, step.left_out = eligible_workers(willing, activities, step.settings, self._owners)
+        eligible, step.left_out = eligible_workers(self._willing(step), activities, step.settings, self._owners)
         step.left_out |= {self.names.get(peer, peer): reason for peer, reason in step.refused.items()}
         if not step.single:
             return eligible
@@ -102,6 +106,10 @@ class Dispatcher:
         return sorted(
             (each for each in eligible if each.id in holders), key=lambda each: holders.index(each.id)
         ) or self._least_busy(eligible, step.activity)
+
+    def _willing(self, step: StepRun) -> Iterable[WorkerPeer]:
+        borrows = not step.is_complete or step.total >= BORROWED_ITEMS_MIN
+        return (each for each in self.workers.values() if each.id not in step.refused and (borrows or not each.lender))
 
     def _least_busy(self, eligible: Sequence[WorkerPeer], activity: str) -> list[WorkerPeer]:
         """Pick the peer for the next call. If the leader's device is not eligible, return all and let the scheduler
@@ -123,9 +131,7 @@ class Dispatcher:
         failed_at = self.workers.get(peer)
         if failed_at is not None and failed_at.home:
             return
-        willing = (
-            each for each in self.workers.values() if each.id not in step.workers and each.id not in step.refused
-        )
+        willing = (each for each in self._willing(step) if each.id not in step.workers)
         others, _ = eligible_workers(willing, self._activities[step.number], step.settings, self._owners)
         if others:
             other = next((each for each in others if each.home), None) or self._least_busy(others, step.activity)[0]
@@ -173,6 +179,8 @@ class Dispatcher:
 
     def joined(self, worker: WorkerPeer, now: float) -> None:
         """Add a worker, or update what it can do."""
+        if worker.lender and worker.lender.party in self._dropped_parties:
+            return
         before = self.workers.get(worker.id)
         self.workers[worker.id] = worker
         self.names[worker.id] = worker.name
@@ -180,7 +188,7 @@ class Dispatcher:
             (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
         )
         for step in list(self.steps.values()):
-            if changed:
+            if changed and not worker.lender:
                 step.refused.pop(worker.id, None)
             if worker.id in step.workers:
                 step.scheduler.path_changed(worker.id, worker.path)
@@ -207,7 +215,8 @@ class Dispatcher:
         self.workers.pop(peer, None)
         self.recovered.left(peer)
         for step in list(self.steps.values()):
-            step.refused.pop(peer, None)
+            if peer not in step.lenders:
+                step.refused.pop(peer, None)
             if peer in step.workers:
                 step.away.add(peer)
             self._leave(step, peer, now)
@@ -223,6 +232,21 @@ class Dispatcher:
             self._reclaim(step, peer, step.held_by(peer), now)
         self._leave(step, peer, now)
         return True
+
+    def dismiss(self, step: StepRun, peer: PeerId, reason: str, now: float) -> None:
+        """Take a step from a lender for good, and cancel its tasks."""
+        if peer in step.opened:
+            self._effects.append(SendToWorker(peer, CloseStep(step.number, True)))
+        self.refused(step.number, peer, reason, now)
+
+    def drop_party(self, party: str, now: float) -> None:
+        """Give the lenders of a party no more work in this job."""
+        self._dropped_parties.add(party)
+        for peer in [each.id for each in self.workers.values() if each.lender and each.lender.party == party]:
+            for step in self.steps.values():
+                if peer in step.opened:
+                    self._effects.append(SendToWorker(peer, CloseStep(step.number, True)))
+            self.left(peer, now)
 
     def granted(self, number: int, peer: PeerId, slots: int, now: float) -> None:
         """Update the slots that a worker grants to a step."""
@@ -270,7 +294,7 @@ class Dispatcher:
 
     def _keep_one(self, step: StepRun, now: float) -> None:
         """Give barred peers another chance if no others remain."""
-        if step.workers and all((step.number, peer) in self._barred for peer in step.workers):
+        if step.workers and all((step.number, peer) in self._barred for peer in step.workers.keys() - step.lenders):
             for peer in list(step.workers):
                 self._lift(step, peer, now)
 
@@ -296,6 +320,8 @@ class Dispatcher:
             self._calls[worker.id] += 1
         step.workers[worker.id] = worker.slots
         step.away.discard(worker.id)
+        if worker.lender:
+            step.lenders[worker.id], self.has_borrowed = worker.lender, True
         if worker.own or worker.home:
             step.builders.add(worker.id)
         if worker.home and step.settings.runs_programs:

@@ -16,6 +16,7 @@ from meshwit.bench.unmet_requirements import unmet_conditions
 from meshwit.lang.offer import Activity
 from meshwit.peer.leader.steps.step_settings import StepSettings, required
 from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.policy.work_kinds import task_kinds, work_kind
 from meshwit.peer.protocol.software import ControllerVersion, unlike
 
 
@@ -41,6 +42,9 @@ def eligible_workers(
             left_out[worker.name] = reason
         else:
             eligible.append(worker)
+    if all(each.lender for each in eligible):
+        left_out |= {each.name: "cannot be verified: no device of this mesh can run the step" for each in eligible}
+        eligible = []
     name = activities[0].name if activities else ""
     eligible.sort(key=lambda each: (-each.speed_at(name).per_s * each.slots, not each.home))
     if settings.peers_max and len(eligible) > settings.peers_max:
@@ -56,6 +60,8 @@ def _ineligibility_reason(
     """Why a peer cannot run a step; empty if it can."""
     if not (worker.home or settings.sends_files) and any(each.local for each in activities):
         return "the step works on files on the device that leads it"
+    if worker.lender and (reason := why_not_borrowed(activities, settings, worker.lender.kinds)):
+        return reason
     if worker.controllers is not None:
         for activity in activities:
             owner = owners.get(activity.name)
@@ -71,13 +77,24 @@ def _ineligibility_reason(
     return ""
 
 
+def why_not_borrowed(activities: Sequence[Activity], settings: StepSettings, kinds: Collection[str]) -> str:
+    """Why a lender that offers these kinds of work cannot run a step; empty if it can."""
+    if settings.peers_max:
+        return "the step limits its number of peers"
+    for activity in activities:
+        if activity.once or (activity.local and not settings.sends_files) or not work_kind(activity):
+            return f"the step calls {activity.name}, which does not run on lenders"
+    missing = sorted(map(str, task_kinds(activities).difference(kinds)))
+    return f"does not lend for {' and '.join(missing)}" if missing else ""
+
+
 def with_programs(
     settings: StepSettings, activities: Sequence[Activity], workers: Collection[WorkerPeer]
 ) -> StepSettings:
     """Take the names in a step's requirement for programs if no activity declares them and no peer advertises them."""
 
     def is_capability(name: str) -> bool:
-        known = [each.capabilities or {} for each in workers]
+        known = [each.capabilities or {} for each in workers if not each.lender]
         if not any(FINDS_PROGRAMS in each for each in known) or any(name in each for each in known):
             return True
         return any(each.name == name for each in conditions(required(activities)))

@@ -28,6 +28,7 @@ from meshwit.peer.leader.progress.time_left import TimeLeft
 from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
 from meshwit.peer.leader.steps.retries import Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.leader.worker_peer import Lender
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.peer.sched.effects import Effect, Lost
@@ -122,6 +123,11 @@ class StepRun:
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
         self.judge = PeerId("")
+        self.lenders: dict[PeerId, Lender] = {}
+        """Those that have ever joined the step."""
+        self.held: dict[PeerId, int] = {}
+        """The number of each lender's results that wait for the end of verification."""
+        self.is_complete = complete
         self.builders: set[PeerId] = set()
         """Peers that may hand back a failed item while they build an environment for it."""
         self._retries = Retries(settings)
@@ -186,6 +192,16 @@ class StepRun:
     def ended(self) -> bool:
         """True if every item has its outcome, or one has failed for good."""
         return self.fault is not None or self.done == self.total
+
+    @property
+    def has_members(self) -> bool:
+        """True if a device of this mesh can run it, or may return."""
+        return any(peer not in self.lenders for peer in (*self.workers, *self.away))
+
+    @property
+    def progress_by(self) -> dict[PeerId, int]:
+        """As `done_by`, with the held results."""
+        return self.done_by | {peer: self.done_by.get(peer, 0) + count for peer, count in self.held.items()}
 
     def slots_of(self, granted: int) -> int:
         """Slots that this step may use, of those that a peer granted."""
@@ -318,13 +334,14 @@ class StepRun:
         if fault.kind != "memory" or had is None or self.settings.once or self.settings.memory_max_bytes:
             return False
         unfit = {each for each in self.workers if self.memory_of.get(each, 0) <= had * LARGER_MEMORY_RATIO}
-        unfit |= self._attribution.tried(number)
+        unfit |= self._attribution.tried(number) | self.lenders.keys()
         if self.scheduler.has_other(unfit):
             self._too_small[number] = unfit
         return number in self._too_small
 
     def _unfit(self, number: int) -> Set[PeerId]:
-        return self._too_small.get(number) or self._attribution.unfit(number, self.workers.keys())
+        unfit = self._too_small.get(number) or self._attribution.unfit(number, self.workers.keys())
+        return unfit | self.lenders.keys()
 
     def _give_up(self, numbers: Iterable[int], faults: dict[int, TaskFault]) -> None:
         for number in numbers:
@@ -355,7 +372,7 @@ class StepRun:
         """Handle items that ran on the named lost peer; return the errors of abandoned items, and the effects."""
         faults: dict[int, TaskFault] = {}
         effects: list[Effect] = []
-        for item in lost.items:
+        for item in lost.items if lost.peer not in self.lenders else ():
             if not self.settled(item):
                 fault = self._retries.lost(item, lost.peer, name, final=lost.final)
                 if fault is not None:

@@ -1,0 +1,47 @@
+"""Sums up what a job borrowed, and how much of it was verified."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from meshwit.events import Borrowed
+from meshwit.model.display_text import count_text, one_line
+
+_COUNTS: Final = ("items", "verified", "not_reproducible", "discarded")
+
+
+class BorrowedWork:
+    """The totals of a job's `Borrowed` events; `lenders` has the fields of that event, by name."""
+
+    def __init__(self) -> None:
+        self.lenders: dict[str, dict[str, Any]] = {}
+        self._borrows = False
+
+    def note(self, event: Borrowed) -> None:
+        """Add an event."""
+        self._borrows = True
+        if event.lender:
+            total = self.lenders.setdefault(event.lender, {"lender": event.lender})
+            total |= {name: total.get(name, 0) + getattr(event, name) for name in _COUNTS}
+            total |= {name: total.get(name) or getattr(event, name) for name in ("reason", "blocked")}
+
+    def lines(self) -> Iterator[str]:
+        """The report."""
+        if self._borrows and not self.lenders:
+            yield "no borrowed results were used; `meshwit exchange search` lists the offers"
+        for total in self.lenders.values():
+            yield from borrowed_lines(Borrowed(**total, at=0.0))
+
+
+def borrowed_lines(event: Borrowed) -> Iterator[str]:
+    """Describe the results of one lender."""
+    name, share = one_line(event.lender, 80), 100 * event.verified / max(1, event.items)
+    yield f"borrowed {count_text(event.items, 'item')} from {name}; {event.verified:,} verified ({share:.0f} %)"
+    if event.not_reproducible:
+        sampled = count_text(event.not_reproducible, "sampled item")
+        yield f"  not reproducible: {sampled} gave different results in this mesh too, so such results go unchecked"
+    if event.reason:
+        yield f"  it {one_line(event.reason, 300)}; {count_text(event.discarded, 'result')} discarded and recomputed"
+    if event.blocked:
+        yield "  it is blocked; `meshwit exchange unblock` undoes that"

@@ -1,0 +1,1 @@
+"""Checks the results of lenders before a job uses them."""

@@ -1,0 +1,140 @@
+"""Compares the results of tasks. Adapter: it reads blobs."""
+
+from __future__ import annotations
+
+import math
+import posixpath
+import re
+from collections import Counter
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from meshwit.blob import Blob
+from meshwit.codec import Codec
+from meshwit.lazy import lazy_module
+from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
+from meshwit.peer.leader.verification.loans import IncomparableError
+from meshwit.programs.messages import Content, RunReply, StoredContent, unpack
+
+if TYPE_CHECKING:
+    import numpy as np
+else:
+    np = lazy_module("numpy")
+
+TOLERANCES: Final = {2: 1e-2, 4: 1e-4, 8: 1e-9}
+"""Relative, by the bytes of a floating-point number."""
+_UNUSUAL_PATH: Final = re.compile(rb"(^|/)([./]|$)|[\\:\0]")
+_OF_THE_RUN: Final = ("seconds", "device", "stderr")
+"""Entries in the row of a program that differ from run to run."""
+
+
+class ValueComparison:
+    """A `Comparison` for the values of activities."""
+
+    def __init__(self, codec: Codec) -> None:
+        self._codec = codec
+
+    def shape(self, value: Any) -> Hashable:
+        """The types in a value, and the media types of its files."""
+        if isinstance(value, Blob):
+            return value.media_type
+        if isinstance(value, dict | list | tuple):
+            return type(value), frozenset(map(self.shape, value.values() if isinstance(value, dict) else value))
+        wire = self._codec.registered(type(value))
+        return (wire.tag, self.shape(wire.encode(value))) if wire else type(value)
+
+    def agree(self, own: Any, other: Any) -> bool:
+        """See `Comparison`."""
+        return self._equal(own, other)
+
+    def _equal(self, own: Any, other: Any) -> bool:
+        if isinstance(own, Blob | bytes) and isinstance(other, Blob | bytes):
+            return own == other or _files_agree(own, other)
+        if type(own) is not type(other):
+            return False
+        if isinstance(own, float):
+            is_close = math.isclose(own, other, rel_tol=TOLERANCES[8], abs_tol=1e-12)
+            return is_close or (math.isnan(own) and math.isnan(other))
+        if isinstance(own, str):
+            return own == other or contents_agree(own.encode(), other.encode())
+        if isinstance(own, list | tuple):
+            return len(own) == len(other) and all(map(self._equal, own, other))
+        if isinstance(own, dict):
+            return own.keys() == other.keys() and all(self._equal(own[key], other[key]) for key in own)
+        if wire := self._codec.registered(type(own)):
+            return self._equal(wire.encode(own), wire.encode(other))
+        if hasattr(own, "dtype"):
+            return _arrays_agree(np.asarray(own), np.asarray(other))
+        return own == other if isinstance(own, int) else self._codec.encode(own) == self._codec.encode(other)
+
+
+class RunComparison(ValueComparison):
+    """A `Comparison` for the runs of programs: their standard output, their changes, and a script's value."""
+
+    def shape(self, value: Any) -> Hashable:
+        """The kinds of change, so that no unverified run adds a hidden or executable file, a link or a deletion,
+        unless runs on members do too."""
+        try:
+            reply, _, row = _read_run(value)
+        except (ValueError, TypeError, LookupError, AttributeError):
+            return None
+        kinds = Counter(
+            (each.kind, each.mode & 0o100, bool(_UNUSUAL_PATH.search(path)), _extension(path))
+            for path, each in reply.changes.items()
+        )
+        changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
+        return None if reply.failure else (changes, ValueComparison(self._codec).shape(row))
+
+    def agree(self, own: Any, other: Any) -> bool:
+        """See `Comparison`."""
+        return self._equal(_read_run(own)[1:], _read_run(other)[1:])
+
+
+def with_device(value: Any, name: str) -> Any:
+    """The valid result of a program's run, with this name for its device."""
+    if len(value) == 2:
+        return msgspec.msgpack.encode(msgspec.structs.replace(unpack(value, RunReply), device=name)), value[1]
+    mark, row, reply = value
+    return mark, row | {"device": name} if isinstance(row, dict) and "device" in row else row, reply
+
+
+def _extension(path: bytes) -> bytes:
+    return posixpath.splitext(path)[1].translate(None, b"0123456789")
+
+
+def _read_run(value: Any) -> tuple[RunReply, object, object]:
+    """The reply, its outputs and the script's value. Raises KeyError for a blob that was not sent with it."""
+    _, row, (packed,) = (None, None, [value]) if len(value) == 2 else value
+    reply, blobs = unpack(packed, RunReply), {each.hash: each for each in packed[1]}
+
+    def bound(content: Content | None) -> object:
+        return blobs[content.hash] if isinstance(content, StoredContent) else content
+
+    bound(reply.stderr)
+    changes = {path: (each.kind, bound(each.content)) for path, each in reply.changes.items()}
+    if isinstance(row, dict):
+        row = {name: each for name, each in row.items() if name not in _OF_THE_RUN}
+    return reply, (bound(reply.stdout), changes), row
+
+
+def _files_agree(*files: Blob | bytes) -> bool:
+    try:
+        sizes = (each.path.stat().st_size if isinstance(each, Blob) else len(each) for each in files)
+        return is_plausible_size(*sizes) and contents_agree(
+            *(each.read() if isinstance(each, Blob) else each for each in files)
+        )
+    except OSError as reason:
+        raise IncomparableError(str(reason)) from None
+
+
+def _arrays_agree(own: Any, other: Any) -> bool:
+    if (own.dtype, own.shape) != (other.dtype, other.shape):
+        return False
+    if own.dtype.kind not in "fc":
+        return bool(own.tobytes() == other.tobytes())
+    tolerance = TOLERANCES[min(8, own.real.dtype.itemsize)]
+    with np.errstate(all="ignore"):
+        typical = float(np.median(abs(finite))) if (finite := own[np.isfinite(own)]).size else 0.0
+        return np.allclose(other, own, rtol=tolerance, atol=max(1e-12, tolerance * typical), equal_nan=True)

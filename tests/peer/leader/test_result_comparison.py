@@ -1,0 +1,84 @@
+"""When a lender's result counts as equal to a member's."""
+
+import io
+import math
+import zipfile
+
+import numpy as np
+import pytest
+
+from meshwit.codec import Codec
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.leader.verification.value_comparison import RunComparison, ValueComparison
+from meshwit.programs.messages import EntryKind, PathEntry, RunReply, pack, stored
+
+VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
+
+
+@pytest.mark.parametrize(
+    ("own", "close", "wrong"),
+    [
+        (0.3, 0.1 + 0.2, 0.30001),
+        (10**15, 10**15, 10**15 + 1),
+        (1, 1, True),
+        ({"a": [math.nan]}, {"a": [math.nan]}, {"a": [0.0]}),
+        ([1, 2], [1, 2], [1, 2, 3]),
+        (np.float32([1, 2, 1e9]), np.float32([1.00001, 2, 1e9]), np.float32([1.1, 2, 1e9])),
+        ("Cd = 0.30000000004 in 10000000", "Cd = 0.3 in 10000000", "Cd = 0.3 in 10000001"),
+    ],
+)
+def test_only_floating_point_numbers_have_a_tolerance(own, close, wrong):
+    assert VALUES.agree(own, close)
+    assert not VALUES.agree(own, wrong)
+
+
+def png(pixels, _file):
+    pytest.importorskip("PIL.Image").fromarray((255 * pixels).astype(np.uint8)).save(data := io.BytesIO(), "PNG")
+    return data.getvalue()
+
+
+def exr(pixels, file):
+    channels = {f"layer.{name}": np.float32(pixels[..., at]) for at, name in enumerate("RGB")}
+    pytest.importorskip("OpenEXR").File({}, channels).write(str(file))
+    return file.read_bytes()
+
+
+def archive(pixels, file):
+    with zipfile.ZipFile(file, "w") as opened:
+        opened.writestr("0", png(pixels, file))
+    return file.read_bytes()
+
+
+@pytest.mark.parametrize("encode", [png, exr, archive])
+def test_images_may_differ_by_noise_but_not_by_a_mark(encode, tmp_path):
+    rng, file = np.random.default_rng(1), tmp_path / "image"
+    pixels = rng.uniform(0.2, 0.6, (90, 160, 3))
+    marked, own = pixels.copy(), encode(pixels, file)
+    marked[40:44, 40:44] = 1
+    assert VALUES.agree(own, encode(pixels + rng.normal(0, 0.005, pixels.shape), file))
+    for other in (marked, pixels + 0.02, pixels[:-1]):
+        assert not VALUES.agree(own, encode(other, file))
+    assert not VALUES.agree(own, own[:200])
+
+
+def run(path=b"1.txt", content=b"a", kind=EntryKind.FILE, mode=0o644, **fields):
+    return pack(RunReply(changes={path: PathEntry(kind, content, mode)}, **fields), [], None)
+
+
+def test_runs_are_compared_by_their_output_and_files():
+    assert RUNS.agree(run(), run(seconds=3, device="other", stderr=b"24 fps"))
+    assert not any(RUNS.agree(run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
+
+
+def test_an_unusual_change_has_another_shape():
+    assert RUNS.shape(run()) == RUNS.shape(run(b"sub/2.txt", b"b"))
+    paths = b".a.txt", b"../1.txt", b"/1.txt", b"conftest.py"
+    for other in (*map(run, paths), run(mode=0o755), run(kind=EntryKind.LINK), run(kind=EntryKind.ABSENT)):
+        assert RUNS.shape(other) != RUNS.shape(run())
+
+
+def test_a_run_that_failed_or_names_a_stored_file_that_it_did_not_send_is_no_result(tmp_path):
+    secret = stored(BlobStore(tmp_path).put(b"of another job"))
+    assert {RUNS.shape(each) for each in (run(exit_code=1), run(content=secret), run(stderr=secret), 3, (1, 2))} == {
+        None
+    }
