@@ -25,7 +25,7 @@ from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
-from meshwit.peer.leader.verification.verifier import Verifier
+from meshwit.peer.leader.verification.verifier import ResultVerifier
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
@@ -72,7 +72,7 @@ class Leader(abc.ABC):
         self._effects: list[Effect] = []
         self.journal_effects = JournalEffects(self._effects, on=replicated)
         self._dispatcher = Dispatcher(self._effects, owners or {}, self.journal_effects, self._give_up)
-        self.verifier = Verifier(self._dispatcher, self._effects, self.elapsed)
+        self.verifier = ResultVerifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
             self._dispatcher.joined(worker, 0.0)
 

@@ -166,8 +166,8 @@ def take_report(
         read = _verify(leader, codec, now, step, report, read, outputs)
         usable = set(read.numbers)
         outputs = {item: text for item, text in outputs.items() if item in usable}
-        warnings = {item: each for item, each in done.warnings.items() if item in usable}
-        done = msgspec.structs.replace(done, warnings=warnings, files=done.files if usable else b"")
+        kept = {item: each for item, each in done.warnings.items() if item in usable}
+        done = msgspec.structs.replace(done, warnings=kept, files=done.files if usable else b"")
     effects, read = _accept(leader, now, WorkerReport(report.peer, done, ()), read, outputs)
     return effects, WorkerReport(report.peer, report.done, report.buffers, read.unfit, read.values)
 
@@ -226,7 +226,8 @@ def _has_sent_blobs(codec: Codec, values: Sequence[Any], done: TaskResults) -> b
 
 
 def _as_reported(results: Sequence[ItemResult], faults: dict[int, TaskFault]) -> ReportedResults:
-    numbers, values, seconds = ([each[field] for each in results] for field in range(3))
+    numbers, values = [each.number for each in results], [each.value for each in results]
+    seconds = [each.seconds for each in results]
     return ReportedResults(numbers, values, seconds, faults, True, size_of([values], sampled=True))
 
 

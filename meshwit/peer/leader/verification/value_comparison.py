@@ -43,7 +43,7 @@ class ValueComparison:
         if isinstance(value, dict | list | tuple):
             return type(value), frozenset(map(self.shape, value.values() if isinstance(value, dict) else value))
         wire = self._codec.registered(type(value))
-        return (wire.tag, self.shape(wire.encode(value))) if wire else type(value)
+        return (wire.tag, self.shape(wire.encode(value))) if wire else type(value).__name__
 
     def agree(self, own: Any, other: Any) -> bool:
         """See `Comparison`."""

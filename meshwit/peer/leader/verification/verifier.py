@@ -38,7 +38,7 @@ PATIENCE_UNMEASURED_S: Final = 600.0
 """Idle members wait for lenders for a few of their own tasks, or this long if no task has ended."""
 
 
-class Verifier:
+class ResultVerifier:
     """Verifies the borrowed work of one job.
 
     Args:
