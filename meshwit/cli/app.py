@@ -73,6 +73,8 @@ COMMANDS = {
     "expel": "Remove another device from the mesh permanently.",
     "leave": "Remove this device from the mesh permanently.",
     "forget": "Remove an absent peer from the list.",
+    "exchange": "Pair with other meshes, add boards and search their offers.",
+    "board": "Host a board, where lenders and borrowers find each other.",
     "cluster": "Start peers on Slurm, Dask, Ray or ssh hosts when work waits.",
     "bench": "Measure how fast this device is.",
     "top": "Show devices and jobs live.",

@@ -139,7 +139,7 @@ class MeshPeer:
                 contacts,
                 self._expelled,
                 self._merge,
-            ) as parts:
+            ) as (parts, self.exchange):
                 self._parts = parts
                 if not (self._options.for_command or self._options.ends_at):
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())

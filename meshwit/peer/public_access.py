@@ -68,9 +68,17 @@ class PublicAccess:
         ranked = sorted((rank, each) for public in others for rank, each in enumerate(public))
         public = [*self._reachability.public, *(each for _, each in ranked)]
         room = ADDRESSES_MAX - min(len(own), _INTERFACE_ADDRESSES)
+        return list(dict.fromkeys([*public[:room], *self._interfaces()]))[:ADDRESSES_MAX]
+
+    def own_addresses(self) -> tuple[Address, ...]:
+        """Where others may find this device, the public addresses first."""
+        found = dict.fromkeys([*self._reachability.public, *self._interfaces()])
+        return tuple(found)[:ADDRESSES_MAX] or (("127.0.0.1", self._port),)
+
+    def _interfaces(self) -> list[Address]:
+        own = self._contact.links.own_addresses
         preferred = first_per_version(routable(host for host, _ in own))
-        interfaces = sorted(own, key=lambda each: each[0] not in preferred)
-        return list(dict.fromkeys([*public[:room], *interfaces]))[:ADDRESSES_MAX]
+        return sorted(own, key=lambda each: each[0] not in preferred)
 
     def outside_hosts(self) -> tuple[str, ...]:
         """The hosts at which a joiner can meet this device; a declared name outlasts the router's address."""

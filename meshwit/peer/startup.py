@@ -34,6 +34,7 @@ from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.engine import JobEngine
+from meshwit.peer.exchange.service import ExchangeService
 from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
 from meshwit.peer.jobs.uploaded_scenes import upload_routes
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
@@ -81,7 +82,7 @@ _ADDRESSES_BYTES: Final = 2048
 async def running_parts(
     api: PeerApi, home: Home, profile: Profile, options: UpOptions, prompt: JoinPrompt, event_feed: EventFeed,
     contacts: Sequence[Address], on_expelled: Callable[[str], None], on_merge: Callable[[Joined], None],
-) -> AsyncIterator[Parts]:  # fmt: skip
+) -> AsyncIterator[tuple[Parts, ExchangeService]]:  # fmt: skip
     """Parts of a peer that is a member of a mesh, is connected to others, and answers its owner.
 
     Args:
@@ -182,6 +183,8 @@ async def running_parts(
         for work in (monitor.run(), scheduled.run(), jobs.report_waiting()):
             parts.spawn(work)
         parts.start_limits(api.peers)
+        exchange = ExchangeService(parts)
+        stack.push_async_callback(exchange.close)
         if options.person and parts.persons.undecided:
             parts.persons.name_owner(options.person)
         parts.notices.happened(
@@ -194,12 +197,16 @@ async def running_parts(
             profile.folder,
             jobs=jobs,
             for_command=options.for_command,
-            routes=[*people_routes(parts.people, jobs, parts.limits), *upload_routes(jobs, engine.blobs)],
+            routes=[
+                *people_routes(parts.people, jobs, parts.limits),
+                *upload_routes(jobs, engine.blobs),
+                *exchange.routes,
+            ],
             usage=monitor.usage,
         )
         await control.start()
         stack.push_async_callback(control.close)
-        yield parts
+        yield parts, exchange
 
 
 def member_name(wanted: str, certified: str, freed: str = "") -> str:

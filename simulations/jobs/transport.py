@@ -115,6 +115,7 @@ class SimulatedListener:
 
     def __init__(self, streams: SimulatedStreams, settings: LinkSettings, accepting: Accepting) -> None:
         self.turned_away = 0
+        self.entrances: dict[bytes, Any] = {}
         self.on_ticket: Callable[[bytes, Any], bool] = lambda _ticket, _stream: False
         self._streams = streams
         self._accepting = accepting

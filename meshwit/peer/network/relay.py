@@ -1,4 +1,4 @@
-"""Relay between two linked members: issue tickets, and splice the connections that present them. Shell.
+"""Relay between two linked devices: issue tickets, and splice the connections that present them. Shell.
 
 Each circuit has its own TCP connections, so it neither delays the relay's links nor waits behind them. The relay never
 dials, and sees only TLS records.
@@ -35,16 +35,22 @@ class Relay:
         """Circuits in use or being set up."""
         return len(self._circuits)
 
-    def reserve(self, caller: PeerId, target: PeerId) -> list[bytes]:
-        """Issue a ticket for each end; none if a limit is reached."""
-        if not self.budget.acquire(caller):
+    def limit(self, mbit: float, circuits: int, per_caller: int) -> None:
+        """Change the limits, and end the newest circuits above the total."""
+        self.budget.mbit, self.budget.circuits_max, self.budget.per_caller_max = mbit, circuits, per_caller
+        for task in list(self._circuits)[circuits if mbit else 0 :]:
+            task.cancel()
+
+    def reserve(self, caller: PeerId, target: PeerId, account: str = "") -> list[bytes]:
+        """Issue a ticket for each end; none if a limit is reached. Callers with one `account` count as one."""
+        if not self.budget.acquire(account or caller):
             return []
         ends = {self._entropy(TICKET_BYTES): self._loop.create_future() for _ in range(2)}
         self._tickets |= ends
 
         def clean_up(task: asyncio.Task[None]) -> None:
             del self._circuits[task]
-            self.budget.release(caller)
+            self.budget.release(account or caller)
             for ticket, end in ends.items():
                 self._tickets.pop(ticket, None)
                 if end.done():

@@ -13,7 +13,7 @@ import hashlib
 import hmac
 import re
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -43,6 +43,7 @@ _NAME_OF_OWN: Final = "invite-own"
 """Certificate name of a token for the issuer's same-owner devices. Older releases accept it too."""
 
 Address = tuple[str, int]
+T = TypeVar("T")
 
 
 class Token(msgspec.Struct, frozen=True):
@@ -115,7 +116,9 @@ def make_token(
         CertificateKind.INVITE,
     )  # fmt: skip
     chain = encode_chain((*membership.chain, certificate))
-    return _text(_Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain, outside))
+    return PREFIX + encode_letters(
+        _Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain, outside)
+    )
 
 
 def same_owner_issuer(chain: Chain) -> PeerId | None:
@@ -137,7 +140,7 @@ def read_token(text: str, now: float) -> Token:
     word = re.sub(r"\s+", "", text[: 2 * TOKEN_LENGTH_MAX]).lower()
     if not word.startswith(PREFIX):
         raise ValueError(f"this is not an invite: it must begin with {PREFIX}")
-    content = _content(word[len(PREFIX) :])
+    content = decode_letters(word[len(PREFIX) :], _decoder)
     try:
         chain = decode_chain(content.chain)
         key = DeviceKey(content.seed).public_key
@@ -157,12 +160,13 @@ def read_token(text: str, now: float) -> Token:
     return token
 
 
-def _text(content: _Content) -> str:
+def encode_letters(content: msgspec.Struct) -> str:
+    """The part of a token after its prefix."""
     raw = msgspec.msgpack.encode(content)
-    return PREFIX + base64.b32encode(raw + _check(raw)).decode().lower().rstrip("=")
+    return base64.b32encode(raw + _check(raw)).decode().lower().rstrip("=")
 
 
-def _content(letters: str) -> _Content:
+def decode_letters(letters: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
     """Decode the part after the prefix. Raises ValueError."""
     if len(letters) > TOKEN_LENGTH_MAX:
         raise ValueError("this is not an invite: it is too long")
@@ -174,7 +178,7 @@ def _content(letters: str) -> _Content:
     if not hmac.compare_digest(_check(body), check):
         raise ValueError("the invite is damaged, or part of it is missing: copy it again")
     try:
-        return _decoder.decode(body)
+        return decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise ValueError("the invite was made by a newer meshwit: update meshwit on this device") from None
 

@@ -31,6 +31,9 @@ class Channel(IntEnum):
     DEVICE = 8
     BULLETIN = 12
     NETWORK = 20
+    CREDIT = 21
+    CONTACT = 30
+    BOARD = 31
 
 
 HEADER_BYTES: Final = 5
@@ -43,6 +46,7 @@ LIMITS: Final[Mapping[int, int]] = {
     Channel.JOIN: 16 * 1024,
     Channel.DEVICE: 512 * 1024,
     Channel.NETWORK: 4 * 1024,
+    Channel.CONTACT: 32 * 1024,
 }
 """Payload bytes by channel, for channels with a lower limit."""
 BEGUN_BYTES: Final = 64

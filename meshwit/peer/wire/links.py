@@ -180,6 +180,19 @@ class Links:
         self._listener.on_ticket = lambda ticket, stream: self.on_ticket(ticket, stream)
         return self._listener.start(hosts, port)
 
+    def separate(self, authority: Authority, settings: LinkSettings) -> Links:
+        """Links with this device's key that share no peers or handlers with these, and reveal no name or address."""
+        anonymous = PeerInfo(id=self._handshakes.me, key=self._handshakes.key)
+        return Links(authority.signer, self._transport, authority, lambda: anonymous, settings)
+
+    def set_entrance(self, ticket: bytes, links: Links | None) -> None:
+        """Pass connections that present a fixed ticket to separate links, within this port's limits; None stops."""
+        assert self._listener is not None
+        if links is None:
+            self._listener.entrances.pop(ticket, None)
+        else:
+            self._listener.entrances[ticket] = links._incoming
+
     async def connect(self, peer: PeerId | None, addresses: Sequence[Address], likely: Address | None = None) -> Link:
         """The link to a peer, dialled if there is none. Raises LinkError.
 
@@ -282,9 +295,11 @@ class Links:
         """Ask for admission over a relayed or punched stream. Raises LinkError."""
         return await self._dialer.join_over(stream, address)
 
-    async def accept_over(self, stream: Any, relay: PeerId | None = None) -> None:
-        """Serve a relayed or punched stream like an incoming connection."""
-        connection = self._incoming(lambda: None)
+    async def accept_over(
+        self, stream: Any, relay: PeerId | None = None, settled: Callable[[], None] = lambda: None
+    ) -> None:
+        """Serve a relayed or punched stream like an incoming connection; calls `settled` when its handshake ends."""
+        connection = self._incoming(settled)
         connection.relay, connection.is_arranged = relay, True
         try:
             await self._transport.accept(connection, stream, self._settings)

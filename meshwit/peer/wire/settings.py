@@ -31,6 +31,7 @@ class LinkSettings(msgspec.Struct, frozen=True):
         redial_first_s: pause before the second dial of a peer in `keep`; the first comes at once. It doubles each time.
         redial_longest_s: longest pause between dials.
         close_s: seconds in which a closed link may still send queued data.
+        entrance: the fixed ticket to present before TLS, if any; see `Links.set_entrance`.
     """
 
     handshake_s: float = 5.0
@@ -50,6 +51,7 @@ class LinkSettings(msgspec.Struct, frozen=True):
     redial_first_s: float = 0.2
     redial_longest_s: float = 30.0
     close_s: float = 2.0
+    entrance: bytes = b""
 
 
 DEFAULTS: Final = LinkSettings()

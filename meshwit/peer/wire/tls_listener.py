@@ -56,6 +56,7 @@ class TlsListener:
         self.turned_away = 0
         """Connections closed because there were too many."""
         self.on_ticket: Callable[[bytes, Any], bool] = lambda _ticket, _stream: False
+        self.entrances: dict[bytes, Callable[[Callable[[], None]], Connection]] = {}
         self._unproven: dict[socket.socket, str] = {}
         self._context = context
         self._settings = settings
@@ -139,18 +140,22 @@ class TlsListener:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._settings.handshake_s
         first = ticket = b""
+        entrance = None
         with contextlib.suppress(OSError):
             async with asyncio.timeout_at(deadline):
                 first = await loop.sock_recv(sock, 1)
                 if first == TICKET_MARK:
                     ticket = await read_ticket(sock)
+                    if entrance := self.entrances.get(ticket):
+                        await loop.sock_sendall(sock, TICKET_MARK)
+                        first = await loop.sock_recv(sock, 1)
         self._taken.discard(sock)  # if this task is cancelled earlier, `close` closes the socket
         if first in (b"", TICKET_MARK):
             self._leave(sock)
             if not self.on_ticket(ticket, sock):
                 sock.close()
             return
-        connection = self._connection(lambda: self._leave(sock))
+        connection = (entrance or self._connection)(lambda: self._leave(sock))
         try:
             await start_tls(connection, sock, self._context, deadline - loop.time(), first)
         except OSError:  # includes TLS errors, resets and timeouts

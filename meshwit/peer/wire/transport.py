@@ -30,6 +30,8 @@ class LinkListener(Protocol):
     turned_away: int
     on_ticket: Callable[[bytes, Any], bool]
     """Is offered each stream that presents a relay ticket; True if it takes the stream over."""
+    entrances: dict[bytes, Accepting]
+    """Fixed tickets, each of which leads to other links on the same port."""
 
     @property
     def unproven(self) -> int:
@@ -122,6 +124,14 @@ class TlsTransport:
     async def open(self, connection: Connection, dialled: Any, address: Address, settings: LinkSettings) -> None:
         """Starts TLS over a connected socket."""
         where = address_text(address)
+        if settings.entrance:
+            try:
+                await self.raw.present(dialled, settings.entrance)
+            except BaseException as error:
+                self.raw.discard(dialled)
+                if isinstance(error, LinkError):
+                    raise LinkError("unreachable", f"{where} closed the connection") from None
+                raise
         try:
             await start_tls(connection, dialled, self._client_context, settings.handshake_s)
         except TimeoutError:

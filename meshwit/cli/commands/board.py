@@ -1,0 +1,56 @@
+"""`meshwit board`: host a board on this device."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import msgspec
+
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, print_answer
+from meshwit.client.device.local_peer import reach
+from meshwit.client.errors import CommandError
+from meshwit.peer.exchange.views import BoardLimits, ExchangeView, HostedBoard
+from meshwit.peer.wire.addresses import is_private, parse_address
+
+app = CommandLine()
+
+
+@app.command()
+def board(
+    devices: Annotated[int | None, Option(metavar="N", help="Most connected devices; 256 at first.")] = None,
+    circuits: Annotated[int | None, Option(metavar="N", help="Most relayed links; 128 at first.")] = None,
+    relay_rate: Annotated[float | None, Option(metavar="MBIT", help="Mbit/s for all of them; 100 at first.")] = None,
+    stop: Annotated[bool, Option("--stop", help="Close the board.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Host a board, on which anybody can post and search offers. Run it again to see its use or change limits."""
+    options = {"devices": devices, "circuits": circuits, "relay_mbit": relay_rate}
+    given = {name: value for name, value in options.items() if value is not None}
+    with errors_reported(as_json):
+        if stop and given:
+            raise CommandError("--stop takes no limits")
+        try:
+            msgspec.convert(given, BoardLimits)
+        except msgspec.ValidationError as error:
+            raise CommandError(f"a limit is out of range: {error}") from None
+        client = reach(home, on).client
+        if stop:
+            private = client.call("board", object, {"limits": None})
+            print_answer("the board now serves only partners" if private else "the board is closed", as_json)
+            return
+        before = client.call("exchange", ExchangeView).hosted
+        kept = msgspec.structs.asdict(before.limits) if before and before.public else {}
+        hosted = client.call("board", HostedBoard, {"limits": kept | given})
+    if as_json:
+        print(msgspec.json.encode(hosted).decode())
+        return
+    limits, address = hosted.limits, hosted.addresses[0]
+    print(f"the board is open; to use it, run: meshwit exchange add {address}")
+    print(f"devices: {hosted.devices} of {limits.devices}; offers: {hosted.offers}")
+    print(f"relayed links: {hosted.circuits} of {limits.circuits}, at up to {limits.relay_mbit:g} Mbit/s in total")
+    if is_private(parse_address(address)[0]):
+        print("this address is private: for other networks, start with --public-address or --map-port", file=sys.stderr)

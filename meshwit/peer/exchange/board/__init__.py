@@ -1,0 +1,1 @@
+"""Boards: peers on which lenders post offers, and which connect borrowers to them."""

@@ -1,0 +1,1 @@
+"""Links to outsiders: partners, blocks and the search for lenders."""

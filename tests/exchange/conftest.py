@@ -1,0 +1,3 @@
+from tests.peer.people.conftest import in_lab
+
+__all__ = ["in_lab"]
