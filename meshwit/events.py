@@ -181,6 +181,10 @@ class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
     job: str
 
 
+FOR_CLUSTER: Final = "for a peer of the cluster"
+"""Starts the reason of a job that cannot continue without one."""
+
+
 class JobWaiting(Event, frozen=True, tag="queued"):
     """None of the job's tasks is running. `starts_at` is the estimated start in seconds since 1970, if known."""
 

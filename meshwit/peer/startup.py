@@ -49,6 +49,7 @@ from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_
 from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.people.routes import people_routes
+from meshwit.peer.queue.cluster_watch import watch_clusters
 from meshwit.peer.queue.queued_jobs import QueuedJobs
 from meshwit.peer.queue.scheduled_jobs import ScheduledJobs
 from meshwit.peer.queue.work_monitor import WorkMonitor
@@ -180,8 +181,9 @@ async def running_parts(
         stack.push_async_callback(parts.close)
         local_peers = [(LOOPBACK, each) for each in ports_of_other_profiles(profile.folder)]
         await parts.start(jobs, [*place.contacts, *contacts, *local_peers])
-        for work in (monitor.run(), scheduled.run(), jobs.report_waiting()):
+        for work in (monitor.run(), scheduled.run(), jobs.report_waiting(), jobs.report_absent_workers()):
             parts.spawn(work)
+        parts.spawn(watch_clusters(profile.folder, engine.leader_service))
         parts.start_limits(api.peers)
         exchange = ExchangeService(parts)
         stack.push_async_callback(exchange.close)

@@ -82,6 +82,26 @@ def test_the_trial_reports_a_node_behind_a_firewall(cluster):
     assert "cannot connect to the mesh at" in home.run(*add, patience_s=200).stderr
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
+def test_work_that_only_the_cluster_can_run_waits_for_a_peer(cluster):
+    _, home, _, shell, add = cluster
+    home.tell(*add, "--idle", "6", patience_s=200)
+    (shell.folder / "a.wit").write_text("""Job:Main() {
+        Trace(Grid.ForEach(n in [1], ProcessingOptions(Requires: "cluster")) => Program.Run("expr 6 '*' 707"));
+    }""")
+    call = "import meshwit; print(meshwit.Executor(requires='cluster').submit(abs, -4242).result())"
+    for command, code, expected in (
+        ("meshwit run a.wit", 0, "4242"),
+        ("each --requires cluster expr 6 '\\*' ::: 707", 0, "4242"),
+        (f'python -c "{call}"', 0, "4242"),
+        ("each --requires cluster absent ::: 1", None, "lacks the program absent"),
+    ):
+        wait_for(lambda: set(home.peers()) == {"d0"}, "the idle peer is forgotten", home, patience_s=90)
+        output = shell(f"{command} 2>&1", code).stdout
+        assert "waiting for a peer of the cluster lab" in output and expected in output, output
+
+
 def scaling():
     status = ClusterStatus(has_worked=True)
     made = Scaling(ClusterSettings(kind="slurm", name="a", tag="00", peers_max=3, slots=4), status)
@@ -111,3 +131,12 @@ def test_a_job_that_leaves_a_peer_idle_gets_no_other():
     made.submitted("a", 10)
     made.ended("a", 200, has_worked=False)
     assert [made.decide({"job": 100, "other": 1}, now)[0] for now in (201, 210)] == [0, 1]
+
+
+def test_a_job_that_depends_on_the_cluster_gets_one_more_peer():
+    made, _ = scaling()
+    for now, expected in ((100, 1), (200, 0)):
+        made.submitted("a", now)
+        made.ended("a", now, has_worked=False)
+        made.decide({"job": 1}, now, {"job"})
+        assert made.decide({"job": 1}, now + 10, {"job"})[0] == expected

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from typing import Final
 
@@ -33,12 +33,20 @@ class Scaling:
         self._peers: dict[str, _Submitted] = {}
         self._waiting_since: dict[str, float] = {}
         self._unsuitable: set[str] = set()
+        self._retried: set[str] = set()
         self._retry_at = self._needed_at = -math.inf
 
-    def decide(self, waiting: Mapping[str, int], now: float) -> tuple[int, list[str]]:
-        """Given the tasks without a slot by job, return how many peers to submit, and which to withdraw."""
+    def decide(
+        self, waiting: Mapping[str, int], now: float, dependent: Set[str] = frozenset()
+    ) -> tuple[int, list[str]]:
+        """Given the tasks without a slot by job, return how many peers to submit, and which to withdraw.
+
+        A `dependent` job cannot continue without a peer, so it gets one more after it has left one idle.
+        """
         status, settings = self._status, self._settings
-        self._unsuitable &= waiting.keys()
+        retried = (self._unsuitable & dependent) - self._retried
+        self._retried = (self._retried | retried) & waiting.keys()
+        self._unsuitable = (self._unsuitable - retried) & waiting.keys()
         jobs = {job for job, tasks in waiting.items() if tasks > 0} - self._unsuitable
         self._waiting_since = {job: self._waiting_since.get(job, now) for job in jobs}
         for each in self._peers.values():
@@ -71,5 +79,7 @@ class Scaling:
             self._status.is_stopped = self._status.failures >= FAILURES_MAX
         elif has_worked is not None:
             self._unsuitable |= set() if has_worked else jobs
+            if has_worked:
+                self._retried.clear()
             if not self._status.is_stopped:
                 self._status.failures, self._status.error = 0, ""

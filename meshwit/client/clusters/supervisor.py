@@ -22,10 +22,12 @@ from meshwit.client.clusters.launchers import LAUNCHERS, Launcher
 from meshwit.client.clusters.peer_script import UNUSED, WORKED, PeerOrder, peer_script
 from meshwit.client.clusters.scaling import CONNECTED, QUEUED_S_MAX, Scaling
 from meshwit.client.connection.control_client import ControlClient
+from meshwit.events import FOR_CLUSTER
 from meshwit.model.display_text import one_line
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
+from meshwit.peer.queue.cluster_nodes import ClusterNode
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.peer.trust.join_tokens import read_token
 from meshwit.peer.trust.temporary_members import temporary_member
@@ -57,6 +59,8 @@ class Supervisor:
                     self._turn(self._client())
                     answered_at = time.monotonic()
                 time.sleep(TURN_S)
+        if self._folder.removal.exists():
+            self._folder.offer(None)
         self._withdraw(list(self._status.peers))
         until = time.monotonic() + LEAVE_WITHIN_S
         with contextlib.suppress(PeerError):
@@ -70,7 +74,12 @@ class Supervisor:
         return ControlClient(self._folder.profile, runtime)
 
     def _turn(self, client: ControlClient) -> None:
-        online = {each.name for each in self._forget_departed(client) if each.own}
+        nodes = [each for each in self._forget_departed(client) if each.own]
+        online = {each.name for each in nodes}
+        if self._status.is_stopped:
+            self._folder.offer(None)
+        elif nodes:
+            self._folder.offer(ClusterNode(nodes[0].capabilities, nodes[0].controllers))
         for name in online & self._status.peers.keys():
             self._scaling.connected(name)
         self._poll(online)
@@ -80,9 +89,12 @@ class Supervisor:
             for each in client.queue().jobs
             if each.state == "running" and each.submitter_id in own and not each.guest
         ]
-        count, withdrawn = self._scaling.decide(
-            {each.id: each.total - each.done - each.slots for each in jobs}, time.monotonic()
-        )
+        dependent = {each.id for each in jobs if each.waiting.startswith(FOR_CLUSTER)}
+        tasks = {
+            each.id: max(each.total - each.done - each.slots, each.id in dependent)  # single calls have no total
+            for each in jobs
+        }
+        count, withdrawn = self._scaling.decide(tasks, time.monotonic(), dependent)
         self._withdraw(withdrawn)
         for _ in range(count):
             if not self._submit(client):

@@ -12,7 +12,7 @@ from meshwit.bench.resources import Resources
 from meshwit.client.jobs.borrowing import NEEDS_PEER
 from meshwit.client.streams import WINDOW_MAX, Stream
 from meshwit.codec import Codec
-from meshwit.events import Borrowed, PeersLeftOut, StreamEvent
+from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
@@ -55,7 +55,7 @@ class RunStreams:
     Args:
         peer: leads the job; None to run in this process alone.
         name: of the job.
-        warn: receives a line for each device that is left out.
+        warn: receives a line for each device that is left out, and each reason for waiting.
     """
 
     def __init__(
@@ -116,6 +116,8 @@ class RunStreams:
     def _show(self, event: StreamEvent) -> None:
         if isinstance(event, Borrowed):
             self.borrowed.note(event)
+        if isinstance(event, Printed) and event.item is None:
+            self._warn(event.text.strip())
         for name, reason in event.peers.items() if isinstance(event, PeersLeftOut) else ():
             if name not in self._left_out:
                 self._left_out.add(name)

@@ -83,13 +83,13 @@ class JobPeers:
             return
         path = self._offered_paths[peer] = self._roster.paths.get(peer)
         # A resting peer gets no new tasks, but it may finish those that it runs.
-        resting = known.load is not None and bool(known.load.resting)
+        resting = "" if known.load is None else known.load.resting
         ends = member.capabilities.get(profile.ENDS_AT)
         leader_service.worker_changed(
             WorkerPeer(
                 peer, member.name or short(peer), 0 if resting else member.slots, member.capabilities,
                 member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer), path=path,
-                ends_at=ends - time.time() + time.monotonic() if isinstance(ends, int) else None,
+                ends_at=ends - time.time() + time.monotonic() if isinstance(ends, int) else None, resting=resting,
             )
         )  # fmt: skip
 

@@ -21,7 +21,7 @@ from meshwit.bench.resources import (
 from meshwit.bench.score_cache import default_folder, write_whole
 from meshwit.codec import Codec, CodecError
 from meshwit.environments.descriptions import DEFAULT_BYTES_MAX
-from meshwit.events import JobEvent, Printed, StreamEvent
+from meshwit.events import JobEvent, JobWaiting, Printed, StreamEvent
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used
@@ -219,6 +219,8 @@ class JobRequests:
         def tell(event: JobEvent) -> None:
             if isinstance(event, Printed) and event.peer == self.engine.leader_service.name:
                 on_event(msgspec.structs.replace(event, peer=stream.device))
+            elif isinstance(event, JobWaiting):
+                on_event(Printed(job.name, None, -1, f"waiting {event.reason}\n", stderr=True, at=event.at))
             elif isinstance(event, StreamEvent):
                 on_event(event)
 

@@ -325,6 +325,7 @@ class KnownJobs:
             to_decide=isinstance(job.leader, ScriptLeader) and bool(job.leader.questions),
             picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
             has_tasks=self._leader_service.has_tasks(job),
+            waiting=job.waiting,
             **ticket_fields(ticket),
             **expected,
         )

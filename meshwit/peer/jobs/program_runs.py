@@ -99,6 +99,7 @@ class ProgramRun:
             submitter_id=self.ticket.device, title=self.ticket.title, priority=self.ticket.priority,
             interactive=self.ticket.interactive,
             has_tasks=any(each.done < each.total for job, each in self.progress.items() if job in self.open),
+            waiting=max((each.waiting for each in self.open.values()), default=""),
         )  # fmt: skip
 
 

@@ -276,6 +276,10 @@ class Leader(abc.ABC):
         """Names of all peers that ever joined."""
         return self._dispatcher.names
 
+    def why_waiting(self) -> str:
+        """Completes "waiting" if a step has no peer that takes work; else empty."""
+        return "" if self.paused else self._dispatcher.why_waiting()
+
     def elapsed(self, now: float) -> float:
         """Seconds since the job started."""
         return now - self._started

@@ -295,8 +295,13 @@ class LeaderService:
         self.perform(job, job.leader.fail(reason, self._loop.time()))
 
     def has_tasks(self, job: RunningJob) -> bool:
-        """True if a job has a step open on any worker."""
-        return job in self._steps.values()
+        """True if a job has a step open on any worker, or one that waits for a worker."""
+        return bool(job.waiting) or job in self._steps.values()
+
+    async def update_waiting(self, job: RunningJob) -> None:
+        """Set `job.waiting`. A busy script delays this."""
+        reason = await job.leader.why_waiting() if isinstance(job.leader, LeaderProxy) else job.leader.why_waiting()
+        job.waiting = reason if job in self.jobs else ""
 
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job."""
@@ -319,6 +324,11 @@ class LeaderService:
         self.workers[worker.id] = worker
         for job in list(self.jobs):
             self.perform(job, job.leader.worker_joined(worker, self._loop.time()))
+
+    def withhold_clusters(self, job: RunningJob) -> None:
+        """Stop a job from waiting for this device's clusters, which start peers only for their owner."""
+        home, job.waiting = msgspec.structs.replace(self.workers[self.me], clusters=()), ""
+        self.perform(job, job.leader.worker_joined(home, self._loop.time()))
 
     def worker_left(self, peer: PeerId) -> None:
         """Remove a worker."""
@@ -404,6 +414,7 @@ class LeaderService:
 
     def _remove(self, job: RunningJob) -> None:
         self.jobs.remove(job)
+        job.waiting = ""
         job.unschedule()
         for step in [step for step, running in self._steps.items() if running is job]:
             del self._steps[step]
@@ -417,7 +428,7 @@ class LeaderService:
         self._messenger.forget(step)
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
-        self._steps[effect.step] = job
+        self._steps[effect.step], job.waiting = job, ""
         if self._held.holds(effect.step, effect) or self._held.delays(job, effect):
             return
         worker = self.workers.get(effect.peer)

@@ -69,6 +69,7 @@ class RunningJob:
         ticket: its place in the queue; None on a peer that stores no jobs.
         borrows, verifies_all: see `JobOptions`.
         failed_before: commands that failed before the job was resumed.
+        waiting: `Leader.why_waiting` as of a few seconds ago.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
     """
@@ -99,6 +100,7 @@ class RunningJob:
         self.epoch = self.rank = 0
         self.released = False
         self.borrows = self.verifies_all = False
+        self.waiting = ""
         self.submitter: PeerId | None = None
         self.ticket: JobTicket | None = None
         self.failed_before: set[tuple[int, ...]] = set()

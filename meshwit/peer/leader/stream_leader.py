@@ -30,7 +30,7 @@ from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
 from meshwit.peer.leader.progress.step_progress import StepProgress
 from meshwit.peer.leader.script.journal import Answer
-from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
+from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
@@ -126,7 +126,7 @@ class StreamLeader(Leader):
         self._progress = StepProgress(1, now, 0)
         self._report_started(self._step.activity, now)
         eligible = self._dispatcher.eligible(self._step, self._activities)
-        if eligible:
+        if eligible or self._dispatcher.able_clusters(self._step, self._activities):
             self._dispatcher.open(self._step, self._activities, eligible, now)
             self._report_excluded(now)
         else:
@@ -209,9 +209,6 @@ class StreamLeader(Leader):
         """Handle a worker that refuses the step; the stream fails if no other can run it."""
         if self._dispatcher.refused(step, peer, reason, now):
             self._report_excluded(now)
-            if not self._step.has_members:
-                refusals = {self._name_of(each): why for each, why in self._step.refused.items()}
-                self._fail(none_left(self._step.activity, refusals), now)
         return self._after(now)
 
     def tick(self, now: float) -> list[Effect]:
@@ -268,6 +265,8 @@ class StreamLeader(Leader):
 
     def _admitted(self, worker: WorkerPeer) -> WorkerPeer:
         """The worker, with the capabilities it offers a caller of the same owner."""
+        if worker.clusters:
+            worker = msgspec.structs.replace(worker, clusters=tuple(map(self._admitted, worker.clusters)))
         is_trusted = self._trusts(worker)
         (self._untrusted.discard if is_trusted else self._untrusted.add)(worker.id)
         if not self._for_program or worker.capabilities is None or worker.lender:
@@ -304,6 +303,8 @@ class StreamLeader(Leader):
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 
     def _after(self, now: float) -> list[Effect]:
+        if self._dispatcher.steps and (reason := self._dispatcher.why_hopeless(self._step)):
+            self._fail(reason, now)
         if self.state is JobState.RUNNING:
             room = IN_FLIGHT_MAX - self.in_flight
             if self._queue and room > 0:

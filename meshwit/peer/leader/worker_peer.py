@@ -32,6 +32,10 @@ class Lender(msgspec.Struct, frozen=True):
     verify_all: bool = False
 
 
+def _unknown_speed(_activity: str) -> RatePrior:
+    return UNKNOWN_SPEED
+
+
 class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     """A peer that may run tasks.
 
@@ -51,7 +55,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     slots: int
     capabilities: Mapping[str, object] | None = None
     controllers: Mapping[str, str] | None = None
-    speed_at: Callable[[str], RatePrior] = lambda _activity: UNKNOWN_SPEED
+    speed_at: Callable[[str], RatePrior] = _unknown_speed
     home: bool = False
     own: bool = False
     plain_results: bool = False
@@ -60,6 +64,10 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     ends_at: float | None = None
     """When a temporary peer will leave, by the leader's clock."""
     lender: Lender | None = None
+    resting: str = ""
+    """Why it has no slots, in its own words."""
+    clusters: tuple[WorkerPeer, ...] = ()
+    """For the leader's device: an example of the peers that each of its clusters can start, named as the cluster."""
 
     @property
     def takes_files(self) -> bool:

@@ -9,9 +9,10 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.events import JobEvent, JobWaiting
+from meshwit.events import FOR_CLUSTER, JobEvent, JobWaiting
 from meshwit.lang import program as ir
 from meshwit.model.display_text import one_line
+from meshwit.model.ids import PeerId
 from meshwit.model.job_options import TITLE_CHARS_MAX, JobOptions, JobTicket
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.bulletin.bulletin_service import BulletinService
@@ -21,6 +22,7 @@ from meshwit.peer.control.views import SCHEDULED, UNFINISHED, DeviceWork, JobEdi
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.jobs.job_resumer import has_files
+from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.policy.roles import GUEST_JOBS_MAX, MeshRole, Right
@@ -188,13 +190,36 @@ class QueuedJobs(JobRequests):
             await asyncio.sleep(EXPLAIN_EVERY_S)
             tasks = self.monitor.tasks_by_job()
             followed = (job for job in leaders.jobs if tasks and job.is_replicated and job.feed.watched)
-            idle = {job.id: job for job in followed if not tasks[job.id] and leaders.has_tasks(job)}
+            idle = {job.id: job for job in followed if not (tasks[job.id] or job.waiting) and leaders.has_tasks(job)}
             reported = {job.id: reported[job.id] for job in leaders.jobs if job.id in reported}
             for view in await self.jobs() if idle else ():
                 if view.waiting not in ("", reported.get(view.id)) and (job := idle.get(view.id)) in leaders.jobs:
                     assert job is not None
                     reported[view.id] = view.waiting
                     job.tell(JobWaiting(view.waiting, view.starts_at, at=view.elapsed_s))
+
+    async def report_absent_workers(self) -> None:
+        """Find the jobs led here that have no worker, and send their followers each new reason, until cancelled."""
+        asking: dict[RunningJob, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await asyncio.sleep(EXPLAIN_EVERY_S)
+                asking, tasks = (
+                    {job: each for job, each in asking.items() if not each.done()},
+                    self.monitor.tasks_by_job(),
+                )
+                for job in self.engine.leader_service.jobs:
+                    if job not in asking and (job.waiting or not tasks[job.id]):
+                        asking[job] = group.create_task(self._report_absent(job))
+
+    async def _report_absent(self, job: RunningJob) -> None:
+        leaders, before, ticket = self.engine.leader_service, job.waiting, job.ticket or JobTicket(self.engine.me)
+        await leaders.update_waiting(job)
+        is_own = ticket.device == self.engine.me or self.engine.mesh.is_own(PeerId(ticket.device))
+        if job.waiting.startswith(FOR_CLUSTER) and (ticket.guest or not is_own):
+            leaders.withhold_clusters(job)
+        elif job.waiting not in ("", before):
+            job.tell(JobWaiting(job.waiting, at=time.time() - job.started))
 
     # --- steering ----------------------------------------------------------------------------------------------------
 

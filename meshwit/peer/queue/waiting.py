@@ -40,7 +40,11 @@ def with_waiting(jobs: Sequence[JobView], slots_max: Mapping[str, int], busy_slo
     explained = {}
     for job in running:
         ahead = queues.setdefault(job.owner_id, [])
-        if not job.slots and job.elapsed_s >= REPORTED_WITHIN_S:
+        if job.waiting and not job.slots:  # its leader has no worker for it, so it delays nobody
+            continue
+        if job.waiting:
+            explained[job.id] = msgspec.structs.replace(job, waiting="")
+        elif not job.slots and job.elapsed_s >= REPORTED_WITHIN_S:
             used, limit = (
                 sum(each.slots for each in running if each.owner_id == job.owner_id),
                 slots_max.get(job.owner_id),

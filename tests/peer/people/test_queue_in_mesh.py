@@ -8,12 +8,14 @@ import time
 import msgspec
 import pytest
 
+from meshwit.client.clusters.cluster_files import ClusterFolder
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.job_options import JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.job_control import cancel_job, resume_job
 from meshwit.peer.control.views import JobEdit, PersonChange, UsageQuery
+from meshwit.peer.queue.cluster_nodes import ClusterNode
 from meshwit.peer.replication.safety import Safety
 from meshwit.plugins.discovery import installed
 from tests.peer.people.studio import OPTIONS, SLEEPS, second_device, studio, submit, submit_with, view_when
@@ -216,5 +218,35 @@ def test_a_device_that_takes_no_work_stores_no_scheduled_job(in_lab):
             peer = (await lab.device(name).up(invite=token, when=when, **OPTIONS)).id
             await lab.until(lambda peer=peer: peer in parts.policy.devices and parts.roster.member(peer), "it is known")
             assert notice in (await submit_with(den, at=later(3600))).notice
+
+    in_lab(test)
+
+
+def test_a_job_without_a_worker_says_what_it_waits_for(in_lab, monkeypatch):
+    monkeypatch.setattr("meshwit.peer.queue.queued_jobs.EXPLAIN_EVERY_S", 0.1)
+    monkeypatch.setattr("meshwit.peer.queue.cluster_watch.READ_EVERY_S", 0.1)
+
+    def requiring(condition):
+        return SLEEPS.replace("count))", f'count), ProcessingOptions(Requires: "{condition}"))')
+
+    async def test(lab):
+        (den,) = await studio(lab)
+        hub = await lab.device("hub").up(invite=(await den.peer.invite("token", 1.0)).text, when="never", **OPTIONS)
+        workers = den.peer.parts.jobs.engine.leader_service.workers
+        await lab.until(lambda: hub.id in workers and not workers[hub.id].slots, "it rests")
+        run = await submit(den, text=requiring("not home"))
+        await view_when(hub, run.id, lambda view: view.waiting == "for a device that can run it (hub: takes no work)")
+
+        cluster = ClusterFolder(den.peer.parts.keeper.folder / "clusters/lab")
+        cluster.path.mkdir(parents=True)
+        cluster.offer(ClusterNode(workers[hub.id].capabilities | {"cluster": "lab"}, workers[hub.id].controllers))
+        await lab.until(lambda: workers[den.id].clusters, "the cluster is known")
+        run = await submit(den, text=requiring("cluster"))
+        await view_when(den, run.id, lambda view: view.waiting == "for a peer of the cluster lab")
+        for condition, guest in (("cluster == 'other'", ""), ("cluster", "Visitor")):
+            refused = await submit(den, text=requiring(condition), guest=guest)
+            assert "den lacks cluster" in (await refused.outcome()).error.message
+        cluster.offer(None)
+        assert "den lacks cluster" in (await run.outcome()).error.message
 
     in_lab(test)

@@ -159,6 +159,10 @@ class HostedLeader:
         """See `explanations.explain`."""
         return explain(self._leader, item)
 
+    def why_waiting(self) -> str:
+        """See `Leader.why_waiting`."""
+        return self._leader.why_waiting()
+
     def _reply(self, effects: list[Effect], report: WorkerReport | None = None) -> LeaderReply:
         leader, until = self._leader, time.monotonic() + TURN_S
         encoded = self._encode(effects, report)

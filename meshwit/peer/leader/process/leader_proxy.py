@@ -196,6 +196,13 @@ class LeaderProxy:
                 return list(await self._process.call(call_leader, self._key, "explain", item))
         return self.counted.explain(item)
 
+    async def why_waiting(self) -> str:
+        """See `Leader.why_waiting`."""
+        if self._drop.alive and self._leads:
+            with contextlib.suppress(ScriptProcessError):
+                return str(await self._process.call(call_leader, self._key, "why_waiting"))
+        return ""
+
     # --- replies -----------------------------------------------------------------------------------------------
 
     def _replied(self, method: str, report: WorkerReport | None, reply: LeaderReply | Exception) -> None:

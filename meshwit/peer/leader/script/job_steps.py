@@ -24,7 +24,7 @@ from meshwit.peer.leader.script.hold_reasons import SKIPPED
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
-from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
+from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_factory import activities_of, call_step, grid_step
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
@@ -91,7 +91,7 @@ class JobSteps:
         activities = activities_of(command)
         self._skip(step, now)
         eligible = self._dispatcher.eligible(step, activities)
-        if not eligible and not step.ended:
+        if not (eligible or step.ended or self._dispatcher.able_clusters(step, activities)):
             workers = self._dispatcher.workers.values()
             return self._failed(
                 step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
@@ -169,8 +169,11 @@ class JobSteps:
                 self._answers.record_given_up(step, faults, PeerId(""))
                 for item, fault in faults.items():
                     self._reporter.item_failed(step, item, fault, "", now, retried=False)
-        for step in [step for step in self._dispatcher.steps.values() if step.ended]:
-            yield self._end(step, now)
+        for step in [step for step in self._dispatcher.steps.values() if step.ended or not step.has_members]:
+            if step.ended:
+                yield self._end(step, now)
+            elif step.number in self._dispatcher.steps and (failed := self._fail_if_hopeless(step)) is not None:
+                yield failed
 
     def _end(self, step: StepRun, now: float) -> StepAnswer:
         self._reporter.progress(step, now)
@@ -188,11 +191,13 @@ class JobSteps:
         if step is None or not self._dispatcher.refused(number, peer, reason, now):
             return None
         self._reporter.left_out(step, now)
-        if step.has_members or step.ended:
+        return self._fail_if_hopeless(step)
+
+    def _fail_if_hopeless(self, step: StepRun) -> StepAnswer | None:
+        if step.ended or not (reason := self._dispatcher.why_hopeless(step)):
             return None
         self.close(step, cancel=True)
-        refusals = {self._dispatcher.names.get(each, ""): why for each, why in step.refused.items()}
-        return self._failed(step, none_left(step.activity, refusals))
+        return self._failed(step, reason)
 
     def _failed(self, step: StepRun, message: str) -> StepAnswer:
         return StepAnswer(step.path, Answer(failure=Failure(message, step.span, step.activity, peer=self._peer)))

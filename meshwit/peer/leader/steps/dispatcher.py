@@ -22,7 +22,9 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
+from meshwit.peer.leader.steps.absent_workers import idle_clusters, waiting_reason
 from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_worker, with_programs
+from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
@@ -110,6 +112,27 @@ class Dispatcher:
     def _willing(self, step: StepRun) -> Iterable[WorkerPeer]:
         borrows = not step.is_complete or step.total >= BORROWED_ITEMS_MIN
         return (each for each in self.workers.values() if each.id not in step.refused and (borrows or not each.lender))
+
+    def able_clusters(self, step: StepRun, activities: Sequence[Activity]) -> list[str]:
+        """The clusters that have no peer now, but could start one that runs a step."""
+        able, _ = eligible_workers(idle_clusters(self.workers.values()), activities, step.settings, self._owners)
+        return [each.name for each in able]
+
+    def why_hopeless(self, step: StepRun) -> str:
+        """Why no present, lost or future peer can run an open step; empty if one can."""
+        if step.has_members or self.able_clusters(step, activities := self._activities[step.number]):
+            return ""
+        if step.refused:
+            return none_left(step.activity, {self.names.get(peer, ""): why for peer, why in step.refused.items()})
+        return no_eligible_worker(self.workers.values(), activities, step.settings.requires, step.left_out)
+
+    def why_waiting(self) -> str:
+        """The `waiting_reason` of the first step that has one."""
+        reasons = (
+            waiting_reason(step, self.workers, self.names, self.able_clusters(step, self._activities[number]))
+            for number, step in self.steps.items()
+        )
+        return next(filter(None, reasons), "")
 
     def _least_busy(self, eligible: Sequence[WorkerPeer], activity: str) -> list[WorkerPeer]:
         """Pick the peer for the next call. If the leader's device is not eligible, return all and let the scheduler

@@ -94,7 +94,9 @@ def with_programs(
     """Take the names in a step's requirement for programs if no activity declares them and no peer advertises them."""
 
     def is_capability(name: str) -> bool:
-        known = [each.capabilities or {} for each in workers if not each.lender]
+        known = [
+            each.capabilities or {} for worker in workers if not worker.lender for each in (worker, *worker.clusters)
+        ]
         if not any(FINDS_PROGRAMS in each for each in known) or any(name in each for each in known):
             return True
         return any(each.name == name for each in conditions(required(activities)))

@@ -1,0 +1,38 @@
+"""Steps that no peer works on now: which clusters could run them, and what they wait for. Core."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from meshwit.events import FOR_CLUSTER
+from meshwit.model.ids import PeerId
+from meshwit.peer.leader.steps.step_run import StepRun
+from meshwit.peer.leader.worker_peer import WorkerPeer
+
+NAMED_MAX: Final = 3
+
+
+def idle_clusters(workers: Collection[WorkerPeer]) -> list[WorkerPeer]:
+    """The leader's clusters that have no peer in the mesh. A peer that is there speaks for its cluster."""
+    return [
+        cluster
+        for worker in workers
+        for cluster in worker.clusters
+        if not any(each.own and (each.capabilities or {}).get("cluster") == cluster.name for each in workers)
+    ]
+
+
+def waiting_reason(
+    step: StepRun, workers: Mapping[PeerId, WorkerPeer], names: Mapping[PeerId, str], clusters: Sequence[str]
+) -> str:
+    """Completes "waiting"; empty if a peer that can run the step takes work, or no item is left."""
+    able = [workers[peer] for peer in step.workers if peer not in step.lenders]  # their results need a member
+    if step.done >= step.total or any(each.slots and each.id not in step.leaving for each in able):
+        return ""
+    if clusters:
+        return f"{FOR_CLUSTER} {' or '.join(clusters)}"
+    causes = [f"{each.name}: {each.resting or 'leaves before a task would end'}" for each in able]
+    causes += sorted(f"{names.get(peer, peer)}: offline" for peer in step.away if peer not in step.lenders)
+    more = f"; {len(causes) - NAMED_MAX} more" if len(causes) > NAMED_MAX else ""
+    return f"for a device that can run it ({'; '.join(causes[:NAMED_MAX])}{more})" if causes else ""

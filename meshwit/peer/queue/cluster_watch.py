@@ -1,0 +1,30 @@
+"""Lets the jobs led here wait for the peers that this device's clusters can start. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.model.ids import PeerId
+from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.queue.cluster_nodes import ClusterNode, cluster_nodes
+
+READ_EVERY_S: Final = 3.0
+
+
+async def watch_clusters(profile: Path, leaders: LeaderService) -> None:
+    """Keep this device's `WorkerPeer.clusters` current, until cancelled."""
+    known: dict[str, ClusterNode] = {}
+    while True:
+        if (nodes := await asyncio.to_thread(cluster_nodes, profile)) != known:
+            known = nodes
+            clusters = tuple(
+                WorkerPeer(PeerId(f"cluster:{name}"), name, 0, node.capabilities, node.controllers, own=True)
+                for name, node in nodes.items()
+            )
+            leaders.worker_changed(msgspec.structs.replace(leaders.workers[leaders.me], clusters=clusters))
+        await asyncio.sleep(READ_EVERY_S)
