@@ -41,6 +41,7 @@ SHARED = {
     "meshwit.files.encoding",
     "meshwit.files.received_files",
     "meshwit.files.ledger",
+    "meshwit.files.formula_guard",
     "meshwit.files.overwrite_protection",
     "meshwit.files.atomic_write",
     "meshwit.system",
