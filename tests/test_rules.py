@@ -37,6 +37,7 @@ SHARED = {
     "meshwit.model.records",
     "meshwit.model.network_path",
     "meshwit.model.outsiders",
+    "meshwit.model.lending",
     "meshwit.version",
     "meshwit.files.encoding",
     "meshwit.files.received_files",
@@ -144,6 +145,7 @@ CORE_MODULES = (
         )
     ),
     "meshwit/peer/device/messages.py",
+    "meshwit/peer/exchange/credit/ledger.py",
     "meshwit/peer/bulletin/replica.py",
     *(f"meshwit/peer/people/{name}.py" for name in ("mesh_policy", "usage", "working_hours")),
     *(f"meshwit/peer/queue/{name}.py" for name in ("start_times", "timetable", "waiting")),

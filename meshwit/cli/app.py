@@ -73,6 +73,7 @@ COMMANDS = {
     "expel": "Remove another device from the mesh permanently.",
     "leave": "Remove this device from the mesh permanently.",
     "forget": "Remove an absent peer from the list.",
+    "lend": "Lend the idle time of your devices to other meshes.",
     "exchange": "Pair with other meshes, add boards and search their offers.",
     "board": "Host a board, where lenders and borrowers find each other.",
     "cluster": "Start peers on Slurm, Dask, Ray or ssh hosts when work waits.",

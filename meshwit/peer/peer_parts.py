@@ -164,7 +164,8 @@ class Parts:
         self.is_own, self.knows_me = self.persons.is_own, self.persons.knows_me
         self.bulletin = BulletinService(keeper.signer, keeper.mesh, keeper.folder, links)
         self.policy = MeshPolicy(self.bulletin.replica, keeper.mesh, verify, self.persons.owners, self._known_name)
-        self.persons.on_owners = self.policy.refresh
+        self.on_owners: list[Callable[[], None]] = [self.policy.refresh]
+        self.persons.on_owners = self._owners_changed
         self.people = PeopleService(keeper, self.bulletin, self.policy, self.contact.chains, self.online)
         self._role = self.people.role
         self.news = MembershipNews(keeper, links, self._approve_on_request, self.complaints.add)
@@ -260,12 +261,12 @@ class Parts:
             self.when = limits.when or self.when
             self.device_watch.apply(limits)
 
-        def owners_changed() -> None:
-            self.policy.refresh()
-            self.limits.refresh()
-
         self.limits = OwnerLimits(self.bulletin, self.policy, self.is_own, peers, when_of, apply)
-        self.persons.on_owners = owners_changed
+        self.on_owners.append(self.limits.refresh)
+
+    def _owners_changed(self) -> None:
+        for notify in self.on_owners:
+            notify()
 
     def goodbye(self) -> None:
         """Tell all members that this peer stops."""

@@ -185,7 +185,7 @@ async def running_parts(
             parts.spawn(work)
         parts.spawn(watch_clusters(profile.folder, engine.leader_service))
         parts.start_limits(api.peers)
-        exchange = ExchangeService(parts)
+        exchange = ExchangeService(parts, options, api.peers)
         stack.push_async_callback(exchange.close)
         if options.person and parts.persons.undecided:
             parts.persons.name_owner(options.person)

@@ -13,8 +13,10 @@ from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.peer_to_ask import peer_for_jobs
+from meshwit.client.connection.control_client import OtherVersionError
 from meshwit.client.errors import CommandError
 from meshwit.files.formula_guard import escape_formula
+from meshwit.model.lending import CreditBalance
 from meshwit.peer.control.views import UsageField, UsageQuery
 
 app = CommandLine()
@@ -32,7 +34,10 @@ def usage(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Show how many device hours were used. Weighted hours count a device with twice the score twice."""
+    """Show how many device hours were used. Weighted hours count a device with twice the score twice.
+
+    Below follow the balances with other meshes, if this one has lent or borrowed.
+    """
     with errors_reported(as_json):
         fields = tuple(dict.fromkeys(each.strip() for each in by.split(",")))
         if not set(fields) <= set(get_args(UsageField)):
@@ -42,9 +47,13 @@ def usage(
         asked = UsageQuery(cast("tuple[UsageField, ...]", fields), _day(since, "--since"), _day(until, "--until"))
         with peer_for_jobs(home, on) as client:
             rows = client.usage(asked)
+            try:
+                balances = client.call("credit", list[CreditBalance])
+            except OtherVersionError:
+                balances = []
     labels = dict.fromkeys(name for each in fields for name in ((each, "title", "person") if each == "job" else [each]))
     if as_json:
-        print(msgspec.json.encode({"usage": rows}).decode())
+        print(msgspec.json.encode({"usage": rows, "balances": balances}).decode())
     elif as_csv:
         writer = csv.writer(sys.stdout, lineterminator="\n")
         writer.writerow([*labels, *HOURS])
@@ -60,6 +69,20 @@ def usage(
         print("\n".join(format_table((*labels, *hours), cells, right=hours)))
     else:
         print("no usage is recorded for these days", file=sys.stderr)
+    if balances and not (as_json or as_csv):
+        print("\n" * bool(rows) + "\n".join(_balance_table(balances)))
+
+
+def _balance_table(balances: list[CreditBalance]) -> list[str]:
+    hours = ["lent hours", "borrowed hours", "balance", "metered"]
+    cells = [
+        (
+            each.name,
+            *(f"{one:,.3f}" for one in (each.lent_hours, each.borrowed_hours, each.balance_hours, each.metered_hours)),
+        )
+        for each in balances
+    ]
+    return format_table(("mesh", *hours), cells, right=hours)
 
 
 def _day(text: str, option: str) -> date | None:

@@ -2,10 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
+from meshwit.model.lending import LendingChange
+from meshwit.peer.control.api import PeerView
+from meshwit.peer.control.json_routes import get_route, post_route
+from meshwit.peer.control.options import UpOptions
 from meshwit.peer.exchange.contact.commands import ContactCommands
 from meshwit.peer.exchange.contact.contacts import Contacts
 from meshwit.peer.exchange.contact.routes import contact_routes
 from meshwit.peer.exchange.contact.settings import ExchangeSettings
+from meshwit.peer.exchange.credit.service import Credit
+from meshwit.peer.exchange.job_routes import OutsideJobRoutes
+from meshwit.peer.exchange.lending.exposure import find_lent_software
+from meshwit.peer.exchange.lending.lender import Lender
+from meshwit.peer.exchange.lending.terms import TermsBook
 from meshwit.peer.exchange.views import BoardLimits
 from meshwit.peer.peer_parts import Parts
 
@@ -17,7 +29,7 @@ class ExchangeService:
         routes: of the control API.
     """
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Parts, options: UpOptions, peers: Callable[[], list[PeerView]]) -> None:
         settings = ExchangeSettings(parts.bulletin.replica, parts.policy, parts.keeper)
         settings.on_change.append(lambda: parts.spawn(parts.bulletin.flush()))
         self.contacts = Contacts(parts.keeper.signer, parts.links, settings, parts.spawn)
@@ -25,9 +37,25 @@ class ExchangeService:
         self.commands = ContactCommands(
             self.contacts, parts.links, parts.access, parts.people, parts.bulletin, parts.keeper.membership.mesh_name
         )
-        self.routes = contact_routes(self.commands)
+        self.job_routes = OutsideJobRoutes(parts.jobs.engine, self.contacts)
+        self.credit = Credit(parts.keeper.signer, parts.bulletin.replica, parts.policy, self.contacts)
+        self.lender = Lender(
+            parts.jobs.engine, self.contacts, self.job_routes, self.credit, TermsBook(parts.bulletin, parts.is_own),
+            partial(find_lent_software, parts.home.folder, options.sandbox_limits), peers,
+            lambda: parts.benchmark_service.own_score,
+        )  # fmt: skip
+        parts.on_owners.append(self.lender.refresh)
+        parts.spawn(self.lender.run())
+        self.routes = [
+            *contact_routes(self.commands),
+            get_route("lending", Lender.views, self.lender.views),
+            post_route("lending/set", LendingChange, Lender.change, self.lender.change),
+            get_route("credit", Credit.balances, self.credit.balances),
+        ]
         self.contacts.apply_settings()
 
     async def close(self) -> None:
         """End all links to outsiders."""
         await self.contacts.close()
+        self.job_routes.close()
+        self.credit.close()

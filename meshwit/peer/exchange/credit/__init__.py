@@ -1,0 +1,1 @@
+"""Credit between meshes, kept as receipts that both sides sign."""
