@@ -97,8 +97,7 @@ class PartialFile:
 
 def read_chunk(store: BlobStore, hash: str, index: int) -> bytes | None:
     """A chunk of a complete or partial blob; None if it is not there. Never raises."""
-    part = store.part_path(hash)
-    for path in (part.with_name(hash[2:]), part):
+    for path in store.readable_paths(hash):
         with contextlib.suppress(OSError), path.open("rb") as file:
             file.seek(index * CHUNK_BYTES)
             return file.read(CHUNK_BYTES)

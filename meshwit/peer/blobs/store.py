@@ -257,6 +257,10 @@ class BlobStore:
         """Path for the bytes of a blob while it is being fetched."""
         return self._place(hash).with_name(f".{hash[2:]}.part")
 
+    def readable_paths(self, hash: str) -> list[Path]:
+        """The files that may hold chunks of a blob, the complete one first."""
+        return [self._place(hash), self.part_path(hash)]
+
     def _name_path(self, hash: str) -> Path:
         return self._place(hash).with_name(f".{hash[2:]}.name")
 

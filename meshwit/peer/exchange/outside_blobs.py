@@ -39,6 +39,9 @@ class _OutsiderStore(BlobStore):
     def find(self, hash: str, size: int = -1) -> Path | None:
         return super().find(hash, size) or (self._main.find(hash, size) if hash in self._shared else None)
 
+    def readable_paths(self, hash: str) -> list[Path]:
+        return [self.place_in(self._main.folder, hash)] * (hash in self._shared) + super().readable_paths(hash)
+
 
 class OutsideBlobs:
     """The blobs of one link. Raises OSError.
