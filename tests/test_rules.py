@@ -147,6 +147,8 @@ CORE_MODULES = (
     "meshwit/peer/device/messages.py",
     "meshwit/peer/exchange/credit/ledger.py",
     "meshwit/peer/bulletin/replica.py",
+    "meshwit/peer/exchange/identity.py",
+    *(f"meshwit/peer/exchange/board/{name}.py" for name in ("messages", "offers", "offer_table")),
     *(f"meshwit/peer/people/{name}.py" for name in ("mesh_policy", "usage", "working_hours")),
     *(f"meshwit/peer/queue/{name}.py" for name in ("start_times", "timetable", "waiting")),
     "meshwit/peer/rates/peer_speeds.py",

@@ -9,6 +9,7 @@ from meshwit.model.outsiders import LendingOffer, outsider_id
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.exchange.contact import contacts as contacts_module
 from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.links import LinkError
 from tests.exchange.meshes import (
     commands,
     contacts,
@@ -20,8 +21,7 @@ from tests.exchange.meshes import (
     sites_with_board,
     use_board,
 )
-
-OFFER = LendingOffer(4, ("activities",), {"cores": 8})
+from tests.exchange.strangers import OFFER
 
 
 @pytest.fixture(autouse=True)
@@ -133,7 +133,7 @@ def test_a_board_keeps_its_owners_limits(in_lab):
         await find_lenders(borrower, board)
         await use_board(board, circuits=1)
         await find_lenders(borrower, board, lender)
-        with pytest.raises(Exception, match="no more relayed links"):
+        with pytest.raises(LinkError, match="no more relayed links"):
             await contacts(borrower).places.searches[board.id].board.call(lender.id)
         await use_board(board, devices=1)
         assert commands(board).view().hosted.devices == 2  # with its own device

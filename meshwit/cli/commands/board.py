@@ -52,5 +52,7 @@ def board(
     print(f"the board is open; to use it, run: meshwit exchange add {address}")
     print(f"devices: {hosted.devices} of {limits.devices}; offers: {hosted.offers}")
     print(f"relayed links: {hosted.circuits} of {limits.circuits}, at up to {limits.relay_mbit:g} Mbit/s in total")
+    if any(getattr(limits, name) < value for name, value in given.items()):
+        print("the peer cannot open enough files for higher limits: raise `ulimit -n` and restart it", file=sys.stderr)
     if is_private(parse_address(address)[0]):
         print("this address is private: for other networks, start with --public-address or --map-port", file=sys.stderr)

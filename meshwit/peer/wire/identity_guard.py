@@ -37,20 +37,21 @@ class IdentityGuard:
     def __init__(self, links: Mapping[PeerId, Link], doubled: Callable[[PeerId], None]) -> None:
         self._links = links
         self._doubled = doubled
-        self._told: dict[PeerId, _ReportedInstance] = {}
+        self._reported: dict[PeerId, _ReportedInstance] = {}
 
     def refusal_reason(self, peer: PeerId, instance: bytes) -> str:
         """The reason to refuse this instance of a member for now; empty if none."""
         now = asyncio.get_running_loop().time()
-        link, told = self._links.get(peer), self._told.get(peer)
+        link, reported = self._links.get(peer), self._reported.get(peer)
         if link is None:
-            is_taken = told is not None and told.instance != instance and now - told.at < PLACE_KEPT_S
+            is_taken = reported is not None and reported.instance != instance and now - reported.at < PLACE_KEPT_S
             return CHECKING if is_taken else ""
         answers = link.info.instance != instance and link.answers()
         if not answers:
             return CHECKING if answers is None else ""
-        if told is None or told.instance != link.info.instance or now - told.at >= REPORT_EVERY_S:
-            self._told[peer] = _ReportedInstance(link.info.instance, now)
+        if reported is None or reported.instance != link.info.instance or now - reported.at >= REPORT_EVERY_S:
+            self._reported = {each: last for each, last in self._reported.items() if now - last.at < REPORT_EVERY_S}
+            self._reported[peer] = _ReportedInstance(link.info.instance, now)
             self._doubled(peer)
             link.close(DOUBLED)
         return DOUBLED

@@ -142,11 +142,11 @@ class BoardClient:
     async def search(self, requirement: str = "", parties: Sequence[str] = ()) -> list[Posting]:
         """The valid results of `SearchOffers`, one per device."""
         wanted, found = parse_search(requirement), {}
-        for record in (await self.ask(SearchOffers(requirement, tuple(parties)))).records:
+        for record, origin in (await self.ask(SearchOffers(requirement, tuple(parties)))).records:
             with suppress(ValueError):
                 posting = read_offer(record, time.time())
                 if posting.party in parties if parties else matches(posting.offer, wanted):
-                    found[record.owner] = posting
+                    found[record.owner] = posting._replace(origin=origin)
         return list(found.values())
 
     async def call(self, device: PeerId) -> Any:

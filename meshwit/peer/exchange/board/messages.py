@@ -51,11 +51,11 @@ class BoardRequest(msgspec.Struct, frozen=True):
 
 
 class BoardReply(msgspec.Struct, frozen=True, tag=1):
-    """The reply to the request with this number."""
+    """The reply to the request with this number. Each record comes with its origin, as in `IncomingCall`."""
 
     number: int
     error: str = ""
-    records: Annotated[tuple[Record, ...], msgspec.Meta(max_length=RESULTS_MAX)] = ()
+    records: Annotated[tuple[tuple[Record, int], ...], msgspec.Meta(max_length=RESULTS_MAX)] = ()
     ticket: _Ticket | None = None
 
 

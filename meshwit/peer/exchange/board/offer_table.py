@@ -84,8 +84,7 @@ class OfferTable:
         """Order offers so that networks take turns. Each is equally likely to be first, whatever its size."""
         by_network: dict[str, list[Posting]] = {}
         for each in take_turns(postings, lambda each: each.party):
-            if (network := self.networks.get(each.record.owner)) is not None:
-                by_network.setdefault(network, []).append(each)
+            by_network.setdefault(self.networks[each.record.owner], []).append(each)
         shuffle(order := list(by_network))
         ordered = (each for network in order for each in by_network[network])
         return take_turns(ordered, lambda each: self.networks[each.record.owner])

@@ -39,6 +39,8 @@ class Posting(NamedTuple):
     record: Record
     party: str
     offer: LendingOffer | None
+    origin: int = 0
+    """The lender's network, according to the board."""
 
 
 def sign_offer(device: Signer, proof: bytes, offer: LendingOffer | None, now: float) -> Record:

@@ -43,6 +43,7 @@ from meshwit.peer.wire.frames import PAYLOAD_BYTES_MAX, Channel
 from meshwit.peer.wire.host_limits import TokenBuckets
 from meshwit.peer.wire.links import Link, LinkEnd, LinkError, Links, LinkSettings
 from meshwit.peer.wire.raw_streams import TICKET_BYTES, TICKET_MARK
+from meshwit.system import SYSTEM
 
 REQUESTS_PER_S: Final = 20.0
 REQUESTS_BURST: Final = 256
@@ -90,7 +91,7 @@ class BoardServer:
 
     def configure(self, limits: BoardLimits | None, *, public: bool = True) -> None:
         """Open the board, or close it with None. Disconnects the devices that it no longer accepts."""
-        self.limits = limits
+        self.limits = limits = limits and _within_open_files(limits)
         self._port.set_entrance(ENTRANCE, self._links if limits else None)
         for device, proof in list(self._proofs.items()):
             if limits is None or not self._accepts(proof):
@@ -179,7 +180,9 @@ class BoardServer:
                     self.table.post(device, record, time.time())
                     reply = BoardReply(request.number)
                 case SearchOffers() as search:
-                    reply = BoardReply(request.number, records=await self._search_in_turn(network, search))
+                    found = await self._search_in_turn(network, search)
+                    records = tuple((each, self._origin(each.owner, device)) for each in found)
+                    reply = BoardReply(request.number, records=records)
                 case CallDevice(target):
                     reply = BoardReply(request.number, ticket=self._call(device, network, target))
                 case _ as never:
@@ -206,6 +209,7 @@ class BoardServer:
                 found.append(each)
             if count % _SEARCH_CHUNK == 0:
                 await asyncio.sleep(0)
+        found = [each for each in found if each.record.owner in self.table.networks]
         random.shuffle(found)
         fair = (
             take_turns(found, lambda each: each.party) if parties else self.table.in_fair_order(found, random.shuffle)
@@ -223,9 +227,13 @@ class BoardServer:
             self._spawn(self._expire(tickets[0]))
         elif not (tickets := self.relay.reserve(caller, target, network)):
             raise ValueError("its owner's limits allow no more relayed links")
-        origin = int.from_bytes(hmac.digest(self._salt, f"{network} {target}".encode(), "sha256")[:7])
-        self._send(target, IncomingCall(tickets[1], caller, origin))
+        self._send(target, IncomingCall(tickets[1], caller, self._origin(caller, target)))
         return tickets[0]
+
+    def _origin(self, device: PeerId, shown_to: PeerId) -> int:
+        return int.from_bytes(
+            hmac.digest(self._salt, f"{self.table.networks[device]} {shown_to}".encode(), "sha256")[:7]
+        )
 
     def _redeem(self, ticket: bytes, stream: Any) -> bool:
         arrival = self._arrivals.get(ticket)
@@ -250,3 +258,9 @@ class BoardServer:
         finally:
             if (arrival := self._arrivals.pop(ticket, None)) is not None and arrival.done():
                 self._port.raw.discard(arrival.result())
+
+
+def _within_open_files(limits: BoardLimits) -> BoardLimits:
+    """Leave half of the process's file descriptors to the mesh."""
+    share = min(1.0, SYSTEM.open_files_max() / 2 / (limits.devices + 2 * limits.circuits))
+    return BoardLimits(max(1, int(limits.devices * share)), max(1, int(limits.circuits * share)), limits.relay_mbit)

@@ -8,7 +8,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from meshwit.model.ids import short
@@ -112,6 +112,10 @@ class ContactCommands:
             settings.set_tokens(
                 [*settings.tokens, OpenToken(DeviceKey(seed).public_key, expires_at, own)][-TOKENS_MAX:]
             )
+        with suppress(TimeoutError):  # be connected to the boards before anybody calls
+            async with asyncio.timeout(_DIAL_S):
+                searches = (each.board.search(parties=[party]) for each in self._places.searches.values())
+                await asyncio.gather(*searches, return_exceptions=True)
         partner = Partner(clean_name(name or self._mesh_name), self._meeting_at(own))
         is_local = all(is_private(host) for each in partner.boards for host, _ in each.addresses)
         note = "the token has only private addresses: to pair across NAT, use a reachable device or add a board first"

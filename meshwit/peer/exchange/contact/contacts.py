@@ -217,7 +217,7 @@ class Contacts:
 
     def _link_down(self, contact: LinkedOutsider) -> None:
         self._update_lender(contact)
-        if contact.is_chosen:
+        if contact.is_chosen and contact.offer and contact.offer.slots:
             self.places.search_soon()
         for notify in self.on_unlink if contact.is_open else ():
             notify(contact.outsider)

@@ -52,6 +52,7 @@ class LenderSearch:
 
         async def link(posting: Posting) -> None:
             if (contact := await self.link_to(posting)) is not None:
+                contact.origin = posting.origin
                 choose(contact)
 
         while True:
@@ -87,7 +88,10 @@ class LenderSearch:
         return None
 
     def _select(self, found: list[Posting]) -> list[Posting]:
-        """Fill the free places. Lenders that failed come last, and those without slots hold no place."""
+        """Fill the free places. Lenders that failed come last, and those without slots hold no place.
+
+        As many places again are kept for networks without a lender, so that whoever posts first cannot take all.
+        """
         partners, boards = self._settings.partners, self._settings.boards
         chosen = {device: each for device, each in self._links.linked.items() if each.is_chosen}
         taken = Counter(
@@ -96,7 +100,7 @@ class LenderSearch:
             if each.offer and each.offer.slots
         )
         self._failed &= {each.record.owner for each in found}
-        selected = []
+        selected, origins = [], {each.origin for each in chosen.values()}
         for each in sorted(
             take_turns(found, lambda each: each.party), key=lambda each: each.record.owner in self._failed
         ):
@@ -104,7 +108,9 @@ class LenderSearch:
                 share, places = each.party, PARTNER_LENDERS_MAX / len(partners)
             else:
                 share, places = self.board.id, STRANGER_LENDERS_MAX / max(1, len(boards))
+                places *= 1 if each.origin in origins else 2
             if outsider_id(each.record.owner) not in chosen and taken[share] < places:
                 taken[share] += 1
+                origins.add(each.origin)
                 selected.append(each)
         return selected

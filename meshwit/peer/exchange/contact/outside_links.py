@@ -1,4 +1,4 @@
-"""Authenticated links to outsiders: who is admitted, and which frames are delivered. Shell.
+"""Authenticated links to outsiders: calls, and the frames that are delivered. Shell.
 
 They have their own `Links`, without the handlers of the mesh. It never dials an outsider or listens: its streams come
 from boards, and TLS runs between the two ends.
@@ -62,7 +62,7 @@ class LinkedOutsider:
     """The state of one link.
 
     Attributes:
-        origin: the caller's network according to the board; 0 if unknown.
+        origin: its network according to the board; 0 if unknown.
         needed_at: when either side last had a use for the link.
         is_open: it may carry work. Otherwise it serves only for pairing.
         is_chosen: this device picked it as a lender.

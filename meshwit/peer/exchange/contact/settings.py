@@ -33,6 +33,8 @@ NAME_CHARS: Final = 16
 """A stranger's name is this much of its id: 80 bits, too many to imitate. Blocks are stored under it."""
 _LOCAL: Final = f"{KIND}:local"
 _COSIGNERS: Final = 3
+_AHEAD_MAX_S: Final = 100 * 366 * 86_400
+"""Allows for any wrong clock, but leaves later dates free for lifting a block."""
 
 T = TypeVar("T")
 KeySeed: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
@@ -168,7 +170,9 @@ class ExchangeSettings:
     def _counts(self, author: PeerId, topic: str, entry: _Entry) -> bool:
         """Members may block, because their jobs find cheating lenders. A guest's block holds on its own device."""
         if topic.startswith(f"{KIND}:block:") and isinstance(entry.value, PartyBlock):
-            return author == self._replica.me or self._may(author, Right.STAND_BY)
+            may_block = author == self._replica.me or self._may(author, Right.STAND_BY)
+            if may_block and entry.at < time.time() + _AHEAD_MAX_S:
+                return True
         return self._may(author, Right.MANAGE)
 
     def _load(self) -> None:
