@@ -74,6 +74,10 @@ def is_true(value: object) -> bool:
 
 def comparable(given: object, wanted: Value, *, ordered: bool) -> tuple[Any, Any] | None:
     """The capability and the wanted value as a pair that Python compares; None if they are of different kinds."""
+    if isinstance(given, (int, float)) and not isinstance(given, bool):  # the common case; patterns are slow
+        if isinstance(wanted, Number):
+            return (given, _number(wanted.digits)) if wanted.digits.count(".") <= 1 else None
+        return (given, wanted.size) if isinstance(wanted, Size) else None
     match wanted, given:
         case Truth(value=value), bool():
             return None if ordered else (given, value)
@@ -86,10 +90,6 @@ def comparable(given: object, wanted: Value, *, ordered: bool) -> tuple[Any, Any
             return _versions(given, text) if ordered else (given, text)
         case Number(digits=digits), str():
             return _versions(given, digits)
-        case Number(digits=digits), int() | float():
-            return (given, _number(digits)) if digits.count(".") <= 1 else None
-        case Size(size=size), int() | float():
-            return given, size
         case Size(size=size), str():
             try:
                 return parse_size(given), size

@@ -163,12 +163,15 @@ def test_attack_a_stranger_calls_uninvited(in_lab):
         contacts(victim).on_link.append(lambda outsider, _: linked.append(outsider))
         contacts(mallory).seek(True)
 
+        async def ask_for_offer():
+            contact = await call_through(board, mallory, victim)
+            await contact.wait_until(lambda: contact.status)
+
         async def assert_refused(*, public):
             contacts(victim).offer(OFFER, public=public)
             await lab.until(lambda: victim.id in postings, "it has posted")
             with pytest.raises(LinkError):
-                contact = await call_through(board, mallory, victim)
-                await contact.wait_until(lambda: contact.status)
+                await ask_for_offer()
             assert not linked
 
         await assert_refused(public=True)  # its mesh has not added the partner's board
