@@ -218,7 +218,7 @@ def test_attack_a_board_forges_replays_and_misdirects(in_lab):
         await lab.until(lambda: len(hosted.table.postings) == 2, "both have posted")
         results = [*invalid_offers(mallory.peer.parts.keeper.signer, lender), hosted.table.postings[lender.id].record]
         hosted._search = lambda _: asyncio.sleep(0, results)
-        contacts(lender).offer(LendingOffer(1), public=True)
+        contacts(lender).offer(replace(OFFER, slots=1), public=True)
         assert [each.device for each in (await commands(borrower).search()).offers] == [lender.id]
         assert not (await commands(borrower).search("cores > 8")).offers
 

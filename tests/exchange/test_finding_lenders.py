@@ -22,6 +22,7 @@ from tests.exchange.meshes import (
     use_board,
 )
 from tests.exchange.strangers import OFFER
+from tests.mesh.devices import wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -126,8 +127,11 @@ def test_a_board_keeps_its_owners_limits(in_lab):
     async def test(lab):
         board, borrower, lender = await meshes(lab, "board borrower lender")
         await use_board(board, board, borrower, lender)
-        for each in (board, lender):
-            contacts(each).offer(OFFER, public=True)
+        contacts(board).offer(OFFER, public=True)
+        await lab.until(lambda: commands(board).view().hosted.offers, "it has posted")
+        contacts(lender).offer(LendingOffer(1, ("blender",)), public=True)
+        contacts(borrower).seek(True, ["blender"])
+        await lab.until(lambda: list(contacts(borrower).lenders) == [outsider_id(lender.id)], "only one has Blender")
         await find_lenders(borrower, board, lender)
         await use_board(board, relay_mbit=0)
         await find_lenders(borrower, board)
@@ -169,16 +173,18 @@ def test_bad_requests_change_nothing(in_lab):
 
 
 @pytest.mark.long
-def test_meshes_behind_routers_pair_through_a_board(tmp_path):
+def test_meshes_behind_routers_meet_on_a_board_also_after_it_was_killed(tmp_path):
     with sites_with_board(tmp_path) as (board, one, other):
-        token = one.tell("exchange", "pair", "--name", "one")
-        other.tell("exchange", "pair", token)
-        assert "one-" in other.tell("exchange")
+        other.tell("exchange", "pair", one.tell("exchange", "pair", "--name", "one"))
+        if (lending := one.run("lend", "--when", "always")).returncode and "sandbox" in lending.stderr:
+            pytest.skip(lending.stderr)
         assert "meshwit exchange add" in board.tell("board", "--devices", "7")
         board.kill()
         board.up()
         board.wait_until_up()
-        assert json.loads(board.tell("board", "--json"))["limits"]["devices"] == 7
+        wait_for(lambda: "one-" in other.tell("exchange", "search", "lends.activities"), "the offer is found", one)
+        hosted = json.loads(board.tell("board", "--json"))
+        assert hosted["limits"]["devices"] == 7 and hosted["relayed_bytes"] > 0
 
 
 @pytest.mark.long

@@ -7,14 +7,14 @@ that the mesh has added, and become lenders only if this device's own search pic
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.network_path import NetworkPath
-from meshwit.model.outsiders import LendingOffer, Outsider
+from meshwit.model.outsiders import WORK_KINDS, LendingOffer, Outsider, WorkKind
 from meshwit.model.records import Signer
 from meshwit.peer.exchange.board.messages import ENTRANCE
 from meshwit.peer.exchange.board.offers import is_well_formed
@@ -68,11 +68,12 @@ class Contacts:
         self.places = MeetingPlaces(
             port, PartyAuthority(signer, ENTRANCE, self.proof, None), self.links, settings, spawn
         )
-        self.places.is_wanted, self.places.choose = lambda: self._seeks, self._choose
+        self.places.wanted, self.places.choose = lambda: self._sought, self._choose
         self._signer = signer
         self._loop = asyncio.get_running_loop()
         self._offer: LendingOffer | None = None
-        self._is_public = self._seeks = self._is_closed = False
+        self._sought = ""
+        self._is_public = self._is_closed = False
         self._visits: list[Sequence[BoardAddress]] = []
         self._timer: asyncio.TimerHandle | None = None
         self._linked_as = self.party
@@ -115,10 +116,12 @@ class Contacts:
             return False
         return self._is_public or outsider.party in self.settings.partners
 
-    def seek(self, wanted: bool) -> None:
-        """Start or stop looking for lenders."""
-        if wanted != self._seeks:
-            self._seeks = wanted
+    def seek(self, wanted: bool, kinds: Collection[WorkKind] = ()) -> None:
+        """Start or stop looking for lenders. If there are `kinds`, new strangers must offer one of them."""
+        lends = " or ".join(f"lends.{kind}" for kind in sorted(set(kinds or WORK_KINDS)))
+        requirement = f"slots > 0 and ({lends})" if wanted else ""
+        if requirement != self._sought:
+            self._sought = requirement
             self._review()
             self.places.search_soon()
 
@@ -171,7 +174,7 @@ class Contacts:
     def _admits(self, proof: PartyProof) -> bool:
         if proof.party == self.party or self.is_blocked(proof.party):
             return False
-        meets_strangers = self._seeks or self._lends_publicly
+        meets_strangers = bool(self._sought) or self._lends_publicly
         return meets_strangers or proof.party in self.settings.partners or self._is_pairing(proof)
 
     @property
@@ -252,7 +255,9 @@ class Contacts:
     def _review_link(self, contact: LinkedOutsider) -> None:
         """End a link that is no longer allowed or used; otherwise send it what has changed."""
         outsider, now = contact.outsider, self._loop.time()
-        status = ContactStatus(self._offer if self.may_borrow(outsider) else None, self._seeks and contact.is_chosen)
+        status = ContactStatus(
+            self._offer if self.may_borrow(outsider) else None, bool(self._sought) and contact.is_chosen
+        )
         if (status.borrows and contact.offer) or (status.offer and contact.status and contact.status.borrows):
             contact.needed_at = now
         is_allowed = self._may_work(contact) if contact.is_open else self._is_pairing(contact.proof)
@@ -267,7 +272,7 @@ class Contacts:
         for contact in list(self.links.linked.values()):
             self._review_link(contact)
         is_active = self.party and (
-            self._offer or self._seeks or self._visits or self.links.linked or self._token_count
+            self._offer or self._sought or self._visits or self.links.linked or self._token_count
         )
         self.places.use(self.places.known(each for more in self._visits for each in more) if is_active else {})
         for board, search in self.places.searches.items():

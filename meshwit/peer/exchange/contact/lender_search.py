@@ -47,8 +47,8 @@ class LenderSearch:
         self._pause_s = PAUSE_S
         self._woken.set()
 
-    async def run(self, is_wanted: Callable[[], bool], choose: Callable[[LinkedOutsider], None]) -> None:
-        """Pass new lenders to `choose` while they are wanted, until cancelled."""
+    async def run(self, wanted: Callable[[], str], choose: Callable[[LinkedOutsider], None]) -> None:
+        """Pass new lenders to `choose` while `wanted` returns a requirement, until cancelled."""
 
         async def link(posting: Posting) -> None:
             if (contact := await self.link_to(posting)) is not None:
@@ -56,9 +56,9 @@ class LenderSearch:
                 choose(contact)
 
         while True:
-            if is_wanted():
+            if requirement := wanted():
                 with suppress(LinkError):
-                    await asyncio.gather(*map(link, self._select(await self.find("slots > 0"))))
+                    await asyncio.gather(*map(link, self._select(await self.find(requirement))))
                 await asyncio.sleep(PAUSE_S)
             self._pause_s = min(2 * self._pause_s, SEARCH_EVERY_S)
             await wait_at_most(self._woken, self._pause_s)

@@ -28,7 +28,7 @@ class MeetingPlaces:
     Attributes:
         searches: one for each board in use.
         private_limits: apply while the hosted board is not public.
-        is_wanted, choose: for `LenderSearch.run`.
+        wanted, choose: for `LenderSearch.run`.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class MeetingPlaces:
         self.hosted = BoardServer(authority.signer, port, self._may_visit, spawn)
         self.searches: dict[PeerId, LenderSearch] = {}
         self.private_limits = BoardLimits()
-        self.is_wanted: Callable[[], bool] = lambda: False
+        self.wanted: Callable[[], str] = lambda: ""
         self.choose: Callable[[LinkedOutsider], None] = lambda _: None
         self._port = port
         self._authority = authority
@@ -84,7 +84,7 @@ class MeetingPlaces:
             async with asyncio.TaskGroup() as group:
                 tasks = (
                     group.create_task(search.board.run()),
-                    group.create_task(search.run(self.is_wanted, self.choose)),
+                    group.create_task(search.run(self.wanted, self.choose)),
                 )
                 await stop.wait()
                 for task in tasks:
