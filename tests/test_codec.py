@@ -17,7 +17,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from meshwit.codec import DEPTH_MAX, INLINE_BYTES_MAX, Codec, CodecError, WireType
+from meshwit.codec import DEPTH_MAX, INLINE_BYTES_MAX, Codec, CodecError, WireType, select_unread
 from meshwit.peer.blobs.store import BlobStore
 
 codec = Codec()
@@ -301,3 +301,12 @@ def test_numpy_is_not_imported_for_those_without_arrays():
         "c.decode(*c.encode([1, (2, b'x')])); assert 'numpy' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize("items", [[1, "two", None], [(1, 2), (3, 4), (5, 6)], [bytes(70_000), (1,), b"x" * 70_000]])
+def test_items_are_selected_without_decoding(items):
+    header, buffers = Codec().encode(items)
+    assert Codec().decode(*Codec().encode(select_unread(header, buffers, [2, 1]))) == [items[2], items[1]]
+    for wrong in (header, b"", b"\x01", Codec().encode((1, 2, 3, 4))[0]):
+        with pytest.raises(CodecError):
+            select_unread(wrong, buffers, [3])

@@ -13,8 +13,10 @@ import meshwit
 from meshwit.codec import WireType
 from meshwit.model.job_options import JobTicket
 from meshwit.peer.blobs import messages as blob_messages
+from meshwit.peer.exchange import job_routes
 from meshwit.peer.protocol.replication import LeaderQuery
 from meshwit.peer.protocol.tasks import HandoverDone, OpenStep, SlotsGranted
+from meshwit.peer.protocol.transfer import Packer
 from meshwit.peer.wire.frames import Channel
 from tests.exchange.borrowers import ITEM, PROGRAMS, constant, invoke, lending_pair
 from tests.exchange.meshes import contacts, find_lenders
@@ -35,7 +37,10 @@ def test_attack_a_borrower_sends_pickles_and_hidden_calls(in_lab):
         source = "Job:Hidden(Object:request) { Object:reply = Program.Execute(request); }"
         hidden = ["job", "Hidden", source, [ITEM], None, ["Math.Sin"], "Object"]
         assert "Program" in (await borrower.run(hidden, borrower.request("true"))).message
-        hidden[2], hidden[5] = 'Job:Hidden(Int:side) { Image:made = Image.Color(side, side, "red"); }', ["Image.Width"]
+        hidden[2], hidden[5] = (
+            'Job:Hidden(Int:side) { Image:made = Image.Color(side, side, "#FF0000"); }',
+            ["Image.Width"],
+        )
         assert "does not lend Image.Color" in (await borrower.run(hidden, 1)).message
 
         decoded = []
@@ -73,7 +78,7 @@ def test_attack_a_borrower_probes_blobs_and_names(in_lab):
         engine, route = lender.peer.parts.jobs.engine, borrower.routes.routes[borrower.lender]
         secret = engine.blobs.put(os.urandom(100))
         failure = await borrower.run(invoke("Text.Decode", constant(secret)), blobs=[])
-        assert "not on this device" in failure.message and "<meshwit>" in failure.traceback
+        assert "not on this device" in failure.message and "<lender>" in failure.traceback
         seen = repr((failure, borrower.received, contacts(borrower.device).lenders[borrower.lender][1]))
         private = lender.name, socket.gethostname(), os.environ["HOME"], sys.prefix, str(Path(meshwit.__file__).parent)
         assert [each for each in private if f"{each}/" in seen or repr(each) in seen] == []
@@ -86,6 +91,18 @@ def test_attack_a_borrower_probes_blobs_and_names(in_lab):
         assert {each.why for each in heard} == {blob_messages.Denial.ABSENT}
         borrower.open(constant(secret), 0, holders=[lender.id])
         await lab.until(lambda: blob_messages.AskBlob(name, 100) in heard, "it must send the blob itself")
+
+    in_lab(test)
+
+
+def test_attack_a_borrower_leaves_messages_unfinished(in_lab, monkeypatch):
+    monkeypatch.setattr(job_routes, "UNFINISHED_BYTES_MAX", 1 << 20)
+
+    async def test(lab):
+        _, borrower = await lending_pair(lab)
+        route = borrower.routes.routes[borrower.lender]
+        route.link.send(Channel.JOB, *next(Packer().frames(OpenStep(1, "job", bytes(2 << 20)))))
+        await lab.until(lambda: route not in borrower.routes.routes.values(), "the link ends")
 
     in_lab(test)
 

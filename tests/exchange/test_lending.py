@@ -199,7 +199,7 @@ def test_an_owner_lends_a_group_and_the_terms_survive_a_restart(in_lab, monkeypa
         sandbox_of("")
         (desk,) = await meshes(lab, "desk", person="owner")
         token = desk.peer.parts.admissions.new_token(1.0, [("127.0.0.1", desk.port)], own=True)
-        rack = await lab.device("rack").up(invite=token.text, slots=1, properties={"site": "cellar"})
+        rack = await lab.device("rack").up(invite=token, mine=True, slots=1, properties={"site": "cellar"})
         guest = await member(lab, desk, "guest", role="guest")
         await lab.until(lambda: len(views(desk)) == len(views(rack)) == 2, "both have one owner")
         await lab.until_all_know(desk, rack, guest)

@@ -44,10 +44,12 @@ VALUE_BYTES_MAX: Final = 64 << 20
 """For the values of one message. Blobs do not count."""
 QUEUED_BYTES_MAX: Final = 512 << 20
 """A link ends if this much waits for an outsider that does not read."""
+UNFINISHED_BYTES_MAX: Final = 512 << 20
+"""For the incomplete messages of all outsiders. Beyond it, the link with the most ends."""
 TOO_LARGE: Final = f"values of more than {rough_size(VALUE_BYTES_MAX)} cannot pass between meshes, except as files"
 _ENTRY_BYTES: Final = 256
-_URGENT_BYTES_MAX: Final = 256
-"""Smaller frames, such as requests for chunks, count against a bandwidth limit but do not wait for it."""
+_URGENT_BYTES_MAX, _URGENT_LEAD_S = 256, 2.0
+"""Smaller frames, such as requests for chunks, may run this far ahead of a bandwidth limit."""
 _HASH: Final = re.compile("[0-9a-f]{64}")
 
 
@@ -62,7 +64,8 @@ class ThrottledLink:
     def send(self, channel: int, payload: bytes, rest: Buffer = b"") -> bool:
         """See `RouteLink`."""
         size = len(payload) + len(rest)
-        if (size > _URGENT_BYTES_MAX and self._spend(0, 0)) or not self._link.send(channel, payload, rest):
+        lead_s = _URGENT_LEAD_S if size <= _URGENT_BYTES_MAX else 0.0
+        if self._spend(0, 0) > lead_s or not self._link.send(channel, payload, rest):
             return False
         self._spend(0, size)
         return True
@@ -194,6 +197,9 @@ class OutsideJobRoutes:
             route.link.fail(str(error))
             return
         if parcel is None:
+            if sum(each.messages.unfinished_bytes for each in self.routes.values()) > UNFINISHED_BYTES_MAX:
+                largest = max(self.routes.values(), key=lambda each: each.messages.unfinished_bytes)
+                largest.link.fail("too many incomplete messages")
             return
         if not all(_HASH.fullmatch(name) and size >= 0 for name, size in blobs_in(parcel.message)):
             route.link.fail("an invalid reference to a blob")

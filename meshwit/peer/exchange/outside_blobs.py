@@ -87,9 +87,8 @@ class OutsideBlobs:
     async def fetch_results(self, blobs: Sequence[BlobRef]) -> None:
         """Fetch a lender's blobs into the device's store. Raises OSError."""
         total = sum(size for _, size in blobs)
-        if 2 * (self._arriving_bytes + total) > min(
-            shutil.disk_usage(each.folder).free for each in (self.store, self._main)
-        ):
+        free = min(shutil.disk_usage(each.folder).free for each in (self.store, self._main))
+        if self._arriving_bytes + total > free / 2:
             raise BlobError("its results would take more than half of the free disk space")
         self._arriving_bytes += total
         try:
@@ -99,10 +98,10 @@ class OutsideBlobs:
                 if self._main.find(name, size) is None:
                     raise BlobError("its results cannot be stored")
                 self._shared.add(name)
-                if name not in self.kept:
-                    self.delete(name)
         finally:
             self._arriving_bytes -= total
+            for name in dict(blobs).keys() - self.kept.keys():
+                self.delete(name)
 
     def keep(self, name: str, size: int, now: float) -> None:
         """Count a blob as stored and just used."""

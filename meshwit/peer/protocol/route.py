@@ -85,6 +85,11 @@ class MessageRoute:
         """The number of messages that the link has not taken completely."""
         return len(self._queue)
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """The memory for buffers whose message has not arrived."""
+        return self._unpacker.unfinished_bytes
+
     def send_now(self, message: PeerMessage) -> None:
         """Send a small message ahead of the queue; it is dropped if the link is full."""
         if not self._closed:

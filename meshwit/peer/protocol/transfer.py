@@ -155,7 +155,7 @@ class Unpacker:
         self._bytes_max = bytes_max
         self._view = view
         self._decode = _decoder.decode  # built with the first link, not during job startup
-        self._bytes = 0
+        self.unfinished_bytes = 0
         self._streams: dict[int, _Stream] = {}
 
     def receive(self, frame: Buffer) -> Parcel | None:
@@ -193,7 +193,7 @@ class Unpacker:
         data = frame[_PIECE.size :]
         length = len(data) + later
         incoming = self._streams.get(stream)
-        if incoming is None and (self._bytes + size > self._bytes_max or len(self._streams) >= STREAMS_MAX):
+        if incoming is None and (self.unfinished_bytes + size > self._bytes_max or len(self._streams) >= STREAMS_MAX):
             raise TransferError(f"more than {self._bytes_max} bytes under way")
         missing = size if incoming is None else incoming.missing
         if length > missing or (incoming is not None and (size != incoming.size or not missing)):
@@ -202,7 +202,7 @@ class Unpacker:
             raise TransferError("a stream in pieces that are too short")
         if incoming is None:
             incoming = self._streams[stream] = _Stream(self._room(size))
-            self._bytes += size
+            self.unfinished_bytes += size
         incoming.data[size - missing : size - missing + len(data)] = data
         incoming.missing -= length
         incoming.arriving += later
@@ -238,5 +238,5 @@ class Unpacker:
         incoming = self._streams.pop(stream, None)
         if incoming is None or incoming.missing or incoming.arriving:
             raise TransferError("a message before its buffers")
-        self._bytes -= incoming.size
+        self.unfinished_bytes -= incoming.size
         return incoming.data.toreadonly()
