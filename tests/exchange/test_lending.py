@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import sys
+import zipfile
 
 import pytest
 from PIL import Image
@@ -251,6 +252,13 @@ def test_blender_renders_the_same_pixels_and_runs_no_scripts(in_lab, monkeypatch
         shot = await borrower.outcome(step)
         assert "only on devices of its owner" in (await borrower.outcome(step)).message
         assert "does not lend for activities" in (await borrower.run(ITEM)).why
+        if tier == "bubblewrap":
+            first, rest = [constant(scene), constant(1)], [*map(constant, (SceneSettingsValue(), [], False))]
+            step = borrower.open(invoke("Render.ScenePart", *first, ITEM, constant(2), *rest), 0, 1)
+            parts = [await borrower.outcome(step) for _ in range(2)]
+            assert zipfile.is_zipfile(
+                (await borrower.run(invoke("Render.ShotOfParts", *first, ITEM, *rest), parts)).path
+            )
         at_home = await asyncio.to_thread(Scenes().SceneShot, Context(borrower.engine.blobs, [], tmp_path), scene, 1)
         with Image.open(shot.path) as borrowed, Image.open(at_home.path) as expected:
             assert borrowed.tobytes() == expected.tobytes() and os.environ["HOME"] not in str(borrowed.info)

@@ -162,6 +162,24 @@ def test_python_code_runs_for_an_artist_who_trusts_the_file(desk, shot, tmp_path
         assert (colours(scene, SceneSettingsValue()) == 1) != hides
 
 
+@pytest.mark.long
+def test_attack_python_code_in_a_freestyle_module(desk, shot, tmp_path, monkeypatch):
+    def style(bpy, mark):
+        bpy.context.scene.render.use_freestyle = True
+        settings = bpy.context.view_layer.freestyle_settings
+        settings.mode = "SCRIPT"
+        text = settings.modules.new().script = bpy.data.texts.new("style.py")
+        text.write(f"open({mark!r}, 'w').close()")
+
+    mark = tmp_path / "ran"
+    scene = desk.blobs.put(changed(shot, tmp_path / "style.blend", style, mark=str(mark)).read_bytes())
+    desk("Render.SceneFrame", scene, FRAME)
+    assert not mark.exists() and desk("Render.Plan", scene).scripts == ["Freestyle module style.py"]
+    monkeypatch.setattr(desk.context, "own", True)
+    desk("Render.SceneFrame", scene, FRAME, SceneSettingsValue(scripts=True))
+    assert mark.exists()
+
+
 def test_what_cannot_be_rendered_is_said_before_the_start(desk, shot, tmp_path):
     def blind(bpy):
         bpy.data.objects.remove(bpy.context.scene.camera)

@@ -9,6 +9,7 @@ import bpy
 
 from .opened import forget, opened, plain
 from .scene_frames import chosen_scene, outputs
+from .scripts import disable_style_modules
 from .used_paths import strips_of
 
 
@@ -26,6 +27,7 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     """
     chosen = chosen_scene(opened(blend), scene)
     forget()
+    disable_style_modules()
     render = chosen.render
     chosen.frame_start, chosen.frame_end, chosen.frame_step = first, first + (len(pictures) - 1) * step, step
     _overlay_frames(chosen, [each for each in pictures for _ in range(step)])

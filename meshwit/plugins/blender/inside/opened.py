@@ -4,7 +4,7 @@
 - Opening a file takes longer than rendering a small frame. A job's settings are applied once after opening;
   different
   settings reload the file, so that anything they leave unset keeps the file's value.
-- Python in a file (self-registering text blocks, drivers, handlers) runs only on request.
+- Python in a file (self-registering text blocks, drivers, handlers, Freestyle modules) runs only on request.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any
 
 import bpy
 
+from .scripts import disable_style_modules
 from .sent_files import confine_to
 
 _open: object = None
@@ -27,7 +28,7 @@ missing: list[str] = []
 
 
 def opened(blend: str, prepare: Callable[..., None] | None = None, **settings: Any) -> Any:
-    """The scene of a file, which is open afterwards, prepared once by `prepare(scene, **settings)`.
+    """The scene of a file, which is open afterwards, prepared for rendering once by `prepare(scene, **settings)`.
 
     Raises:
         ValueError: no such file, or Blender cannot read it.
@@ -47,6 +48,8 @@ def opened(blend: str, prepare: Callable[..., None] | None = None, **settings: A
             raise ValueError(f"{blend} is not a file that Blender {version} can open: {plain(error)}") from error
         missing[:] = confine_to(confined_to) if confined_to else []
         if prepare is not None:
+            if not runs_scripts:
+                disable_style_modules()
             prepare(bpy.context.scene, **settings)
         _open = wanted
     return bpy.context.scene
