@@ -228,7 +228,7 @@ def test_an_owner_lends_a_group_and_the_terms_survive_a_restart(in_lab, monkeypa
         await rack.up()
         assert views(rack)[0].terms == before[1].terms
         await lab.until(lambda: "no sandbox" in views(desk)[1].note, "the problem is reported")
-        assert "no sandbox" in await command(rack, "lend", code=2)
+        assert "no sandbox" in await command(rack, "lend", code=1)
         await command(desk, "lend", "--stop")
         await lab.until(lambda: not views(rack)[0].terms.enabled, "it has stopped")
 
