@@ -18,7 +18,7 @@ from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.leader import effects as do
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.value_effects import take_released, take_report
-from meshwit.peer.leader.worker_peer import Lender, WorkerPeer
+from meshwit.peer.leader.worker_peer import LoanTerms, WorkerPeer
 from meshwit.peer.protocol.tasks import CloseStep, ReturnItems, TaskResults, span
 from meshwit.peer.sched.effects import Assign
 from simulations.engine import Simulation
@@ -85,7 +85,7 @@ class BorrowingJob:
                 each.name,
                 each.slots,
                 home=each is workers[0],
-                lender=Lender(each.party, each.party, WORK_KINDS, secret, each.record, verify_all)
+                lender=LoanTerms(each.party, each.party, WORK_KINDS, secret, each.record, verify_all)
                 if each.party
                 else None,
             )

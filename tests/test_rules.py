@@ -29,6 +29,7 @@ SHARED = {
     "meshwit.events",
     "meshwit.outcome",
     "meshwit.model.activity_warnings",
+    "meshwit.model.borrowed_work",
     "meshwit.model.ids",
     "meshwit.model.number_ranges",
     "meshwit.model.job_environment",

@@ -188,12 +188,6 @@ def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str
     request = _request(program, job, options)
     with parameter_errors_reported(job, program.offer.types), peer_errors_reported():
         lines = plan_on_mesh(request)
-        if lines is not None and options.queue.borrow:
-            plan = lazy_module("meshwit.client.jobs.borrowing_plan").borrowing_plan
-            try:
-                lines += plan(program, job.name, request.bind(), options.roots)
-            except (OSError, ValueError) as reason:
-                raise CommandError(f"the files cannot be listed: {reason}") from None
         if lines is not None:
             return lines
         request.bind()

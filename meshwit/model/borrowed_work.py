@@ -1,13 +1,14 @@
-"""Sums up what a job borrowed, and how much of it was verified."""
+"""Describes borrowed work: the files that it would disclose, and how much of it was verified."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from meshwit.events import Borrowed
 from meshwit.model.display_text import count_text, one_line
 
+FILES_MAX: Final = 10_000
 _COUNTS: Final = ("items", "verified", "not_reproducible", "discarded")
 
 
@@ -45,3 +46,12 @@ def borrowed_lines(event: Borrowed) -> Iterator[str]:
         yield f"  it {one_line(event.reason, 300)}; {count_text(event.discarded, 'result')} discarded and recomputed"
     if event.blocked:
         yield "  it is blocked; `meshwit exchange unblock` undoes that"
+
+
+def file_lines(files: Iterable[object], verb: str = "would leave the mesh") -> Iterator[str]:
+    """A heading and the files; nothing if there are none."""
+    if names := sorted(set(map(str, files))):
+        yield f"{count_text(len(names), 'file')} {verb}:"
+        yield from (f"  {one_line(name, 1000)}" for name in names[:FILES_MAX])
+    if len(names) > FILES_MAX:
+        yield f"  and {len(names) - FILES_MAX:,} more"

@@ -1,6 +1,7 @@
 // The job view: status, actions, failures by cause, results, output and script.
 
 import { h } from './elements.js';
+import { borrowed } from './exchange.js';
 import { save } from './export.js';
 import { byFrame, frameLabels } from './frames.js';
 import { JobStory } from './job_story.js';
@@ -242,6 +243,7 @@ export function job(redraw, shared, id, place) {
             )
         : null,
       isResolved() ? null : failures(),
+      borrowed(story.lenders),
       leftOut(),
       results
         ? values(results, redraw, described)

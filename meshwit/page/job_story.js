@@ -11,6 +11,8 @@ export class JobStory {
   planned = new Map();
   causes = new Map();
   leftOut = new Map();
+  /** Totals of the `borrowed` events, by lender. */
+  lenders = new Map();
   lines = [];
   said = 0;
   line = 0;
@@ -72,6 +74,9 @@ export class JobStory {
       case 'left-out':
         for (const [name, reason] of Object.entries(event.peers)) this.leftOut.set(name, reason);
         break;
+      case 'borrowed':
+        if (event.lender) this.borrow(event);
+        break;
       case 'warning':
         this.say(event, `line ${event.line}`, `${event.message}: ${event.help}`);
         break;
@@ -89,6 +94,14 @@ export class JobStory {
         break;
       default:
     }
+  }
+
+  borrow(event) {
+    const total = this.lenders.get(event.lender) ?? {};
+    for (const name of ['items', 'verified', 'not_reproducible', 'discarded'])
+      total[name] = (total[name] ?? 0) + event[name];
+    for (const name of ['reason', 'blocked']) total[name] ||= event[name];
+    this.lenders.set(event.lender, total);
   }
 
   step({ step }) {

@@ -1,8 +1,9 @@
-// The People view: roles, shares and usage.
+// The People view: roles, shares, usage and other meshes.
 
 import { h } from './elements.js';
+import { balances, lending } from './exchange.js';
 import { button } from './parts.js';
-import { ask, every, may } from './peer.js';
+import { ask, every, isOwners, may } from './peer.js';
 import { numberField, saving, table } from './tables.js';
 
 const ROLES = ['admin', 'member', 'guest', 'viewer'];
@@ -13,6 +14,7 @@ const ROWS_MAX = 200;
 export function people(redraw) {
   let known = null;
   let usage = null;
+  let [credit, lent] = [[], []];
   let by = 'person';
 
   async function look() {
@@ -21,6 +23,7 @@ export function people(redraw) {
     if (may('look')) return;
     const since = new Date(Date.now() - DAYS * 86400e3).toISOString().slice(0, 10);
     usage = { by, rows: await ask('usage', { by: [by], since }) };
+    if (isOwners()) [credit, lent] = await Promise.all(['credit', 'lending'].map((name) => ask(name).catch(() => [])));
     redraw();
   }
   const stop = every(5000, look);
@@ -105,6 +108,8 @@ export function people(redraw) {
         known.map((each) => row(each, isAdmin)),
       ),
       usage ? usageTable() : null,
+      balances(credit),
+      lending(lent, redraw, look),
     ];
   }
 

@@ -13,6 +13,12 @@ const EXAMPLE = `Job:Main(Int:n = 100)
 
 const SCRIPT_BYTES_MAX = 60000;
 
+const BORROWING = [
+  ['', 'No'],
+  ['sample', 'Yes, and verify a sample'],
+  ['all', 'Yes, and verify everything'],
+];
+
 const TYPE_LABELS = new Map([
   ['Blob', 'file'],
   ['BlobCollection', 'files'],
@@ -69,7 +75,8 @@ export function start(redraw) {
 
   function queue() {
     const at = draft.at ? `${draft.at} ${Intl.DateTimeFormat().resolvedOptions().timeZone}` : '';
-    return { title: draft.title ?? '', priority: Number(draft.priority ?? 0), at };
+    const borrowing = { borrow: Boolean(draft.borrow), verify_all: draft.borrow === 'all' };
+    return { title: draft.title ?? '', priority: Number(draft.priority ?? 0), at, ...borrowing };
   }
 
   async function render() {
@@ -77,7 +84,7 @@ export function start(redraw) {
     tell('Reading the scene…');
     const { scene: path, frames = '', percent } = draft;
     const id = await ask('render', { upload, path, frames, percent: Number(percent || 100), queue: queue() });
-    change({ upload: null, scene: null });
+    change({ upload: null, scene: null, borrow: '' });
     location.hash = `#/jobs/${encodeURIComponent(id)}`;
     return 'The scene is submitted.';
   }
@@ -103,6 +110,7 @@ export function start(redraw) {
 
   async function begin() {
     const id = await ask('start', await asked());
+    change({ borrow: '' });
     location.hash = `#/jobs/${encodeURIComponent(id)}`;
   }
 
@@ -161,10 +169,32 @@ export function start(redraw) {
   const option = (title, name, hint) =>
     field(title, draft[name] ?? '', hint, (event) => change({ [name]: event.target.value }), `${draft.number} ${name}`);
 
+  const borrowFields = () => [
+    h(
+      'label',
+      { key: `${draft.number} borrow` },
+      h('span', null, 'Borrow from other meshes'),
+      h(
+        'select',
+        { onchange: (event) => change({ borrow: event.target.value }) },
+        BORROWING.map(([value, label]) => h('option', { value, selected: value === (draft.borrow ?? '') }, label)),
+      ),
+    ),
+    draft.borrow
+      ? h(
+          'p',
+          { key: 'disclosure', role: 'status' },
+          'People outside your mesh can read and keep this work and its results. ',
+          draft.scene ? 'All uploaded files leave the mesh.' : 'Plan lists the files that would leave.',
+        )
+      : null,
+  ];
+
   const queueFields = () => [
     option('Title', 'title', ''),
     option('Priority', 'priority', '0'),
     option('Not before', 'at', '22:00'),
+    may('steer') ? null : borrowFields(),
   ];
 
   const sceneForm = () =>

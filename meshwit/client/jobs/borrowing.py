@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from meshwit.client import console
 from meshwit.client.errors import CommandError
-from meshwit.model.display_text import count_text, one_line
+from meshwit.model.borrowed_work import file_lines
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.runtime_file import home_folder
 
@@ -40,10 +40,3 @@ def show_plan(files: Iterable[object], queue: JobOptions, besides: str) -> None:
     console.show("\n".join(file_lines(files, verb)) or f"no files {verb}")
     if queue.borrow:
         console.show(f"lenders can also read {besides}")
-
-
-def file_lines(files: Iterable[object], verb: str = "would leave the mesh") -> Iterator[str]:
-    """A heading and all the files; nothing if there are none."""
-    if names := sorted(set(map(str, files))):
-        yield f"{count_text(len(names), 'file')} {verb}:"
-        yield from (f"  {one_line(name, 1000)}" for name in names)

@@ -9,6 +9,7 @@ from meshwit.model.lending import LendingChange
 from meshwit.peer.control.api import PeerView
 from meshwit.peer.control.json_routes import get_route, post_route
 from meshwit.peer.control.options import UpOptions
+from meshwit.peer.exchange.borrowing import Borrowing
 from meshwit.peer.exchange.contact.commands import ContactCommands
 from meshwit.peer.exchange.contact.contacts import Contacts
 from meshwit.peer.exchange.contact.routes import contact_routes
@@ -44,6 +45,9 @@ class ExchangeService:
             partial(find_lent_software, parts.home.folder, options.sandbox_limits), peers,
             lambda: parts.benchmark_service.own_score,
         )  # fmt: skip
+        self.borrowing = Borrowing(parts.jobs.engine, self.contacts, self.credit)
+        self.job_routes.to_lender, self.job_routes.from_lender = self.borrowing.to_lender, self.borrowing.from_lender
+        parts.jobs.check_borrowing = self.borrowing.check
         parts.on_owners.append(self.lender.refresh)
         parts.spawn(self.lender.run())
         self.routes = [
@@ -56,6 +60,7 @@ class ExchangeService:
 
     async def close(self) -> None:
         """End all links to outsiders."""
+        self.borrowing.close()
         await self.contacts.close()
         self.job_routes.close()
         self.credit.close()

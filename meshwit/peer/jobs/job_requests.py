@@ -28,6 +28,7 @@ from meshwit.lang.check.job_analysis import activities_used
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.lang.runtime.task_packing import activities_in
+from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.model.job_options import JobTicket
@@ -275,6 +276,12 @@ class JobRequests:
                 leader_service.workers.values(), activities, leader_service.owners, sends_files=sends_files
             )
             lines += plan_lines(program.line_of(span), activities, shares, left_out)
+        if lines and asked.queue.borrow:
+            self.check_borrowing(asked.guest)
+            lines += await self.engine.device.script_host().run(
+                lazy_module("meshwit.peer.jobs.borrowing_plan").borrowing_plan, asked.text, asked.filename, job,
+                self.codec.encode_with_blobs(list(asked.arguments)), asked.roots,
+            )  # fmt: skip
         visible = [each for each in self.known_jobs.views(job) if asked.guest in ("", each.guest)]
         last = last_run(visible, asked.filename, job)
         free = shutil.disk_usage(self.engine.blobs.folder).free

@@ -14,7 +14,7 @@ from meshwit.peer.sched.rate_model import RatePrior
 UNKNOWN_SPEED = RatePrior(1.0, 0.7)
 
 
-class Lender(msgspec.Struct, frozen=True):
+class LoanTerms(msgspec.Struct, frozen=True):
     """How a job uses a device of another mesh.
 
     Attributes:
@@ -63,7 +63,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     path: NetworkPath | None = None
     ends_at: float | None = None
     """When a temporary peer will leave, by the leader's clock."""
-    lender: Lender | None = None
+    lender: LoanTerms | None = None
     resting: str = ""
     """Why it has no slots, in its own words."""
     clusters: tuple[WorkerPeer, ...] = ()

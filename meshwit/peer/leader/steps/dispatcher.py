@@ -211,7 +211,7 @@ class Dispatcher:
             (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
         )
         for step in list(self.steps.values()):
-            if changed and not worker.lender:
+            if changed and worker.id not in step.dismissed:
                 step.refused.pop(worker.id, None)
             if worker.id in step.workers:
                 step.scheduler.path_changed(worker.id, worker.path)
@@ -238,7 +238,7 @@ class Dispatcher:
         self.workers.pop(peer, None)
         self.recovered.left(peer)
         for step in list(self.steps.values()):
-            if peer not in step.lenders:
+            if peer not in step.dismissed:
                 step.refused.pop(peer, None)
             if peer in step.workers:
                 step.away.add(peer)
@@ -258,6 +258,7 @@ class Dispatcher:
 
     def dismiss(self, step: StepRun, peer: PeerId, reason: str, now: float) -> None:
         """Take a step from a lender for good, and cancel its tasks."""
+        step.dismissed.add(peer)
         if peer in step.opened:
             self._effects.append(SendToWorker(peer, CloseStep(step.number, True)))
         self.refused(step.number, peer, reason, now)

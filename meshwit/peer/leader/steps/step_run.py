@@ -28,7 +28,7 @@ from meshwit.peer.leader.progress.time_left import TimeLeft
 from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
 from meshwit.peer.leader.steps.retries import Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
-from meshwit.peer.leader.worker_peer import Lender
+from meshwit.peer.leader.worker_peer import LoanTerms
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.peer.sched.effects import Effect, Lost
@@ -123,8 +123,10 @@ class StepRun:
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
         self.judge = PeerId("")
-        self.lenders: dict[PeerId, Lender] = {}
+        self.lenders: dict[PeerId, LoanTerms] = {}
         """Those that have ever joined the step."""
+        self.dismissed: set[PeerId] = set()
+        """Lenders that may not join it again."""
         self.held: dict[PeerId, int] = {}
         """The number of each lender's results that wait for the end of verification."""
         self.is_complete = complete

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import ItemResult
 from meshwit.peer.leader.steps.step_run import StepRun
-from meshwit.peer.leader.worker_peer import Lender
+from meshwit.peer.leader.worker_peer import LoanTerms
 
 
 class IncomparableError(Exception):
@@ -40,7 +40,7 @@ class Loan:
     """
 
     peer: PeerId
-    lender: Lender
+    lender: LoanTerms
     held: dict[int, tuple[ItemResult, Hashable]] = field(default_factory=dict)
     held_bytes: int = 0
     shapes: set[Hashable] = field(default_factory=set)

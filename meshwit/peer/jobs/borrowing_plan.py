@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.blob import Blob
-from meshwit.client.jobs.borrowing import file_lines
-from meshwit.client.jobs.compiling import installed_registry
+from meshwit.codec import EncodedValue
 from meshwit.files.ledger import FileAccess
 from meshwit.lang.program import Program
 from meshwit.lang.runtime.commands import CallCommand, StepCommand
@@ -19,22 +18,39 @@ from meshwit.lang.runtime.interpreter import Interpreter
 from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.model.activity_warnings import collect_warnings
+from meshwit.model.borrowed_work import file_lines
 from meshwit.model.outsiders import WORK_KINDS
 from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.steps.eligibility import why_not_borrowed
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.plugins.context import Context
 from meshwit.plugins.programs.script_runs import ScriptRun
+from meshwit.plugins.registry import Registry
 from meshwit.programs.caller_folder import CallerFolder
 
 LIMIT_S: Final = 20.0
 
 
-def borrowing_plan(program: Program, job: str, arguments: Sequence[Any], roots: Sequence[Path]) -> Iterator[str]:
-    """Lines about what each Grid step would disclose."""
+def borrowing_plan(
+    runtime: ScriptRuntime, text: str, filename: str, job: str, arguments: EncodedValue, roots: Sequence[Path]
+) -> list[str]:
+    """Lines about what each Grid step would disclose; for `ScriptHost.run`."""
+    values = runtime.codec.decode(arguments.header, arguments.buffers)
+    try:
+        return list(_lines(runtime, runtime.compile(text, filename), job, values, roots))
+    except (OSError, ValueError) as reason:
+        return [f"the files that would leave the mesh cannot be listed: {reason}"]
+
+
+def _lines(
+    runtime: ScriptRuntime, program: Program, job: str, arguments: Sequence[Any], roots: Sequence[Path]
+) -> Iterator[str]:
     ledger: list[str] = []
-    context = Context(BlobStore(user_folder()), roots, Path(tempfile.gettempdir()), ledger=ledger.append)
-    reached = list(_first_steps(Interpreter(program, job, arguments), context))
+    context = Context(
+        runtime.blobs or BlobStore(user_folder()), roots, Path(tempfile.gettempdir()), ledger=ledger.append
+    )
+    reached = list(_first_steps(Interpreter(program, job, arguments), runtime.registry, context))
     yield "lenders can read the script, and the items, variables and results of these steps:"
     for task, span, sends_files in grid_tasks(program, job):
         activities, line = [each.activity for each in activities_in(task)], program.line_of(span)
@@ -42,7 +58,7 @@ def borrowing_plan(program: Program, job: str, arguments: Sequence[Any], roots: 
         if reason := why_not_borrowed(activities, StepSettings(sends_files=sends_files), WORK_KINDS):
             yield f"line {line} stays in the mesh: {reason}"
         elif not steps:
-            yield f"line {line}: its files depend on earlier work, and can be any in {', '.join(map(str, roots))}"
+            yield f"line {line}: its files depend on earlier work, and can be any in the job's folder"
         else:
             heading, *files = [*file_lines(chain(*(_files_of(each, context) for each in steps)))] or ["no files"]
             yield from (f"line {line}, when first reached: {heading}", *files)
@@ -50,7 +66,7 @@ def borrowing_plan(program: Program, job: str, arguments: Sequence[Any], roots: 
     yield from file_lines([*read, *_blob_names(arguments)], "can leave as a part of items and variables")
 
 
-def _first_steps(script: Interpreter, context: Context) -> Iterator[StepCommand]:
+def _first_steps(script: Interpreter, registry: Registry, context: Context) -> Iterator[StepCommand]:
     """Answer only the calls that list or read files."""
     until = time.monotonic() + LIMIT_S
     while script.ready and time.monotonic() < until:
@@ -61,7 +77,7 @@ def _first_steps(script: Interpreter, context: Context) -> Iterator[StepCommand]
                 activity = request.call.activity
                 if activity.effect or activity.computes or not (activity.inline or activity.local):
                     continue
-                code = installed_registry().implementations[activity.name, request.call.form]
+                code = registry.implementations[activity.name, request.call.form]
                 arguments = list(request.arguments)
                 if code.context_at is not None:
                     arguments.insert(code.context_at, context)

@@ -1,0 +1,199 @@
+"""Offers lenders to the jobs that borrow, and filters the messages between them. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.bench.allowed_functions import PICKLE
+from meshwit.codec import Buffer
+from meshwit.events import Borrowed
+from meshwit.model.display_text import one_line
+from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import LendingOffer, Outsider
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.engine import JobEngine
+from meshwit.peer.exchange.contact.contacts import Contacts
+from meshwit.peer.exchange.credit.service import Credit
+from meshwit.peer.leader.effects import BlockLender, CreditLender
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.worker_peer import LoanTerms, WorkerPeer
+from meshwit.peer.people.usage import REFERENCE_SCORE
+from meshwit.peer.protocol import tasks
+
+SLOTS_MAX: Final = 256
+REFRESH_S: Final = 1.0
+"""Interval at which jobs learn of blocks and of new measurements of links."""
+DISK_SHARE_MAX: Final = 0.25
+"""The part of the free disk space that one lender's unverified files may take."""
+_FOR_LENDERS: Final = (
+    "step", "header", "priority", "one_at_a_time", "exclusive", "timeout_s", "memory_max_bytes", "blobs", "shared",
+    "software", "cores", "memory_bytes", "resources", "programs",
+)  # fmt: skip
+
+
+class Borrowing:
+    """The borrower's side of the exchange. Create it on the running loop."""
+
+    def __init__(self, engine: JobEngine, contacts: Contacts, credit: Credit) -> None:
+        self._engine, self._contacts, self._credit = engine, contacts, credit
+        self._leaders = engine.leader_service
+        self._loop = asyncio.get_running_loop()
+        self._secret = os.urandom(32)
+        self._offered: dict[RunningJob, dict[PeerId, object]] = {}
+        """For each job that borrows, what it knows of each lender; None for one that has left."""
+        self._known: dict[PeerId, Outsider] = {}
+        self._unreported: dict[tuple[PeerId, int], int] = {}
+        """By lender and open step, the number of items that it may still report."""
+        self._pinned: dict[PeerId, dict[str, int]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._leaders.on_borrowing, self._leaders.on_verdict = self._job_changed, self._apply
+        contacts.on_lenders.append(self._refresh)
+        for job in [each for each in self._leaders.jobs if each.borrows]:
+            self._job_changed(job)
+
+    def check(self, guest: str) -> None:
+        """Raise PeerError unless a job that is submitted here can borrow."""
+        if guest or not self._engine.mesh.policy.may_stand_by(self._engine.me):
+            raise PeerError("a guest may not borrow, because that uses the credit of the mesh")
+        if not self._contacts.has_sources:
+            hint = "pair with another mesh: meshwit exchange pair; or use a board: meshwit exchange add BOARD"
+            raise PeerError("this mesh has no partner or board to borrow from", hint)
+
+    def close(self) -> None:
+        """Offer no more lenders."""
+        self._leaders.on_borrowing = lambda _: None
+        self._offered.clear()
+        self._refresh()
+
+    # --- jobs ------------------------------------------------------------------------------------------------------
+
+    def _job_changed(self, job: RunningJob) -> None:
+        if job in self._leaders.jobs:
+            self._offered[job] = {}
+            job.tell(Borrowed("", at=job.leader.elapsed(self._loop.time())))
+        else:
+            self._offered.pop(job, None)
+        self._contacts.seek(bool(self._offered))
+        self._loop.call_soon(self._refresh)
+
+    def _refresh(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(REFRESH_S, self._refresh) if self._offered else None
+        for job, offered in list(self._offered.items()):
+            self._update(job, offered)
+        self._unreported = {key: count for key, count in self._unreported.items() if self._leaders.job_of_step(key[1])}
+        if not self._offered:
+            self._known.clear()
+            for peer in list(self._pinned):
+                self._unpin(peer)
+
+    def _update(self, job: RunningJob, offered: dict[PeerId, object]) -> None:
+        now, lenders, perform = self._loop.time(), dict(self._contacts.lenders), partial(self._leaders.perform, job)
+        for peer in list(offered):
+            if self._contacts.is_blocked(party := self._known[peer].party):
+                del offered[peer]
+                perform(job.leader.party_blocked(party, now))
+            elif peer not in lenders and offered[peer] is not None:
+                offered[peer] = None
+                perform(job.leader.worker_left(peer, now))
+        for peer, (outsider, offer) in lenders.items():
+            if offered.get(peer) != (state := (offer, self._contacts.path(peer))):
+                offered[peer], self._known[peer] = state, outsider
+                perform(job.leader.worker_joined(self._worker(job, outsider, offer), now))
+
+    def _worker(self, job: RunningJob, outsider: Outsider, offer: LendingOffer) -> WorkerPeer:
+        peer, party, name = outsider.id, outsider.party, f"{outsider.name}/{outsider.id[1:5]}"
+        capabilities = {key: value for key, value in offer.capabilities.items() if key != PICKLE}
+        return WorkerPeer(
+            peer, name, min(offer.slots, SLOTS_MAX), capabilities | {"peer": name}, offer.controllers,
+            partial(self._leaders.speeds.prior, peer), path=self._contacts.path(peer),
+            lender=LoanTerms(
+                party, outsider.name, offer.kinds, self._secret, self._credit.items_from(party), job.verifies_all
+            ),
+        )  # fmt: skip
+
+    def _apply(self, verdict: CreditLender | BlockLender) -> None:
+        if isinstance(verdict, BlockLender):
+            self._loop.call_soon(self._contacts.block, verdict.party, verdict.reason)
+        elif outsider := self._known.get(verdict.peer):
+            weighted_s = sum(seconds * self._weight(peer, verdict.cores) for peer, seconds in verdict.own_s.items())
+            self._credit.acknowledge(outsider, verdict.items, weighted_s)
+            self._unpin(verdict.peer)
+
+    def _weight(self, member: PeerId, cores: int) -> float:
+        """The weighted device seconds in one second of a task on a member."""
+        worker = self._leaders.workers.get(member)
+        slots = max(1, worker.slots if worker else 1)
+        per_core = self._leaders.speeds.reported(member)[0] or REFERENCE_SCORE / slots
+        return max(1, min(cores, slots)) * per_core / REFERENCE_SCORE
+
+    # --- messages --------------------------------------------------------------------------------------------------
+
+    def to_lender(self, peer: PeerId, message: tasks.ToPeer) -> tasks.ToPeer | None:
+        """Reduce a message to what a task needs: nothing about the job, its caller or other devices."""
+        key = peer, message.step
+        match message:
+            case tasks.OpenStep():
+                self._unreported[key] = 0
+                kept = {name: getattr(message, name) for name in _FOR_LENDERS}
+                return tasks.OpenStep(job="", plain_results=True, **kept)
+            case tasks.AssignBatch() if key in self._unreported:
+                self._unreported[key] += len(message.items.numbers)
+                return replace(message, holders=[])
+            case tasks.CloseStep():
+                self._unreported.pop(key, None)
+            case tasks.AssignBatch() | tasks.ResultsDurable():
+                return None
+        return message
+
+    def from_lender(self, lender: Outsider, message: tasks.ToLeader, buffers: Sequence[Buffer]) -> None:
+        """Pass on a lender's message if it concerns a step that was opened there."""
+        peer = lender.id
+        if isinstance(message, tasks.WorkerHeartbeat):
+            for job in [job for job, offered in self._offered.items() if offered.get(peer)]:
+                self._leaders.perform(job, job.leader.heard(peer, self._loop.time()))
+            return
+        if (peer, message.step) not in self._unreported:
+            return
+        match message:
+            case tasks.SlotsGranted():
+                message = tasks.SlotsGranted(message.step, min(message.slots, SLOTS_MAX))
+            case tasks.StepRefused():
+                del self._unreported[peer, message.step]
+                message = replace(message, why=one_line(message.why, 300))
+            case tasks.WorkerProcessDied():
+                return
+            case tasks.TaskResults() if reason := self._refusal(peer, message):
+                self._engine.services.say(peer, tasks.CloseStep(message.step, cancel=True))
+                message = tasks.StepRefused(message.step, reason)
+            case tasks.TaskResults():
+                message = replace(message, number=0, files=b"", told={}, worker=message.worker % SLOTS_MAX)
+        self._leaders.reported(peer, message, buffers)
+
+    def _refusal(self, peer: PeerId, results: tasks.TaskResults) -> str:
+        """Count a report against the lender's limits, and keep its files until they are verified."""
+        key = peer, results.step
+        if not results.items.sane or not 0 < len(results.items.numbers) <= self._unreported[key]:
+            return "reported items that it was not given"
+        self._unreported[key] -= len(results.items.numbers)
+        pinned = self._pinned.setdefault(peer, {})
+        if fresh := {name: max(size, 4096) for name, size in results.blobs if name not in pinned}:
+            room = DISK_SHARE_MAX * shutil.disk_usage(self._engine.blobs.folder).free
+            if sum(pinned.values()) + sum(fresh.values()) > room:
+                return "sent more files than this device's disk can hold for verification"
+            pinned |= fresh
+            for name in fresh:
+                self._engine.blobs.pin(name)
+        return ""
+
+    def _unpin(self, peer: PeerId) -> None:
+        for name in self._pinned.pop(peer, ()):
+            self._engine.blobs.unpin(name)

@@ -1,0 +1,150 @@
+"""Commands that borrow from real peers of other meshes."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from PIL import Image
+from playwright.sync_api import expect
+
+from meshwit.plugins.blender.installations import call_blender, close_blender
+from tests.exchange.meshes import paired_sites, sites_with_board
+from tests.mesh.devices import wait_for
+from tests.mesh.gallery import CHROMIUM, browser_on, open_page
+from tests.mesh.test_studio_page import PATIENCE, photograph
+from tests.netlab import require_netlab
+from tests.sandboxes import sandbox_of
+
+pytestmark = pytest.mark.long
+COUNT = 60
+INPUTS = [f"{number}.in" for number in range(COUNT)]
+SCRIPT = """Job:Main() {
+    MapCollection:rows = Grid.ForEach(file in Files.Glob("*.in")) => Program.Run("sh work.sh {} {.}.out", file);
+}"""
+
+
+def start(site, folder, *words):
+    return site.host.popen(
+        [sys.executable, "-m", "meshwit", *words], env=site.environment | {"PASSWORD": "secret"}, cwd=folder, text=True,
+        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+
+
+def finish(process, code=0):
+    out, err = process.communicate(timeout=600)
+    assert process.returncode == code, err
+    return out, err
+
+
+def counts(report):
+    """The borrowed and the verified items in a report."""
+    found = re.findall(r"borrowed (\d+) items? from .*; (\d+) verified", report)
+    assert found, report
+    return [sum(map(int, column)) for column in zip(*found, strict=True)]
+
+
+@pytest.fixture(scope="module")
+def partners(tmp_path_factory):
+    require_netlab()
+    sandbox_of("")
+    with paired_sites(tmp_path_factory.mktemp("partners")) as (borrower, lender):
+        lender.tell("lend", "--when", "always", "--kinds", "programs")
+        yield borrower, lender
+
+
+def prepare(folder, on_lender='test -z "$PASSWORD"'):
+    """A program that copies a file, slowly at home."""
+    (folder / "work.sh").write_text(f'cp $1 $2; if [ "$MESHWIT_IN_SANDBOX" ]; then {on_lender}; else sleep 0.3; fi\n')
+    for name in INPUTS:
+        (folder / name).write_text(name)
+    (folder / ".env").write_text("hidden")
+    (folder / "job.wit").write_text(SCRIPT)
+
+
+def outputs(folder):
+    return [(folder / name).with_suffix(".out").read_text() for name in INPUTS]
+
+
+def each(site, folder, *options):
+    return finish(start(site, folder, "each", "--borrow", *options, "sh work.sh {} {.}.out", ":::", *INPUTS))
+
+
+def test_each_borrows_and_both_meshes_get_the_receipt(partners, tmp_path):
+    prepare(tmp_path)
+    plan, _ = each(partners[0], tmp_path, "--plan")
+    assert re.findall(r"^  (.+)", plan, re.MULTILINE) == sorted([*INPUTS, "job.wit", "work.sh"])
+    assert not list(tmp_path.glob("*.out"))
+    before = sum(one["lent_items"] for one in partners[1].get("credit"))
+    _, report = each(partners[0], tmp_path)
+    borrowed, verified = counts(report)
+    assert "can read and keep" in report and 2 <= verified < borrowed and outputs(tmp_path) == INPUTS
+    for site, field in zip(partners, ("borrowed_items", "lent_items"), strict=True):
+        wait_for(lambda: [one[field] for one in site.get("credit")] == [before + borrowed], field, site)  # noqa: B023
+
+
+def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
+    if not Path(CHROMIUM).exists():
+        pytest.skip("needs Chromium")
+    (work := tmp_path / "work").mkdir()
+    prepare(work)
+    with browser_on(partners[0], tmp_path) as browser:
+        page = open_page(browser, partners[0], "#/start")
+        page.get_by_label("Script", exact=True).fill(SCRIPT)
+        page.get_by_label("Working folder").fill(str(work))
+        page.get_by_label("Borrow from other meshes").select_option("sample")
+        expect(page.get_by_text("can read and keep")).to_be_visible(**PATIENCE)
+        page.get_by_role("button", name="Plan").click()
+        expect(page.locator(".plan")).to_contain_text(f"{COUNT + 2} files would leave the mesh", **PATIENCE)
+        photograph(page, tmp_path / "start")
+        page.get_by_role("button", name="Start").click()
+        expect(page.get_by_role("region", name="Borrowed work").locator("tbody tr")).to_have_count(1, **PATIENCE)
+        photograph(page, tmp_path / "job")
+        page.get_by_role("link", name="People").click()
+        expect(page.get_by_role("region", name="Balances").locator("tbody tr")).to_have_count(1, **PATIENCE)
+        photograph(page, tmp_path / "people")
+    assert outputs(work) == INPUTS
+
+
+def test_attack_a_lender_that_plants_one_file_is_blocked_and_its_work_recomputed(partners, tmp_path):
+    borrower = partners[0]
+    prepare(tmp_path, "echo >> $HOME/runs; if [ $(wc -l < $HOME/runs) = 9 ]; then echo > conftest.py; fi")
+    [total] = json.loads(finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))[0])["borrowed"]
+    assert total["blocked"] and total["discarded"] == total["items"] - total["verified"] > 0
+    assert outputs(tmp_path) == INPUTS and not (tmp_path / "conftest.py").exists()
+    assert "differs" in borrower.tell("exchange")
+    borrower.tell("exchange", "unblock", total["lender"])
+
+
+def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_a_lender_die(tmp_path, monkeypatch):
+    require_netlab()
+    sandbox_of("")
+    monkeypatch.setenv("MESHWIT_BLENDER", blender := shutil.which("blender") or pytest.skip("needs Blender"))
+    scene = str(tmp_path / "a.blend")
+    call_blender(None, "demo.build_demo_scene", path=scene, frames=COUNT, width=96, height=54, samples=16)
+    close_blender()
+    with sites_with_board(tmp_path, lenders=2, blender=blender) as (board, borrower, *lenders):
+
+        def borrowed():
+            jobs = [job for job in borrower.get("jobs") if job["title"] == "borrowed"]
+            return sum(count for job in jobs for name, count in job["peers"].items() if name != borrower.name)
+
+        for lender in lenders:
+            lender.tell("lend", "--when", "always", "--to", "anybody", "--kinds", "blender")
+        finish(start(borrower, tmp_path, "render", scene, "--out", "home"))
+        assert not any(lender.get("credit") for lender in lenders)
+        render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
+        for victim, after in ((lenders[0], COUNT // 5), (board, COUNT // 3)):
+            wait_for(lambda: borrowed() >= after or render.poll() is not None, "frames", patience_s=300)  # noqa: B023
+            assert render.poll() is None, finish(render)
+            victim.kill()
+        _, report = finish(render)
+    print(report)
+    assert counts(report)[0] >= COUNT // 3 and "discarded" not in report and "reproducible" not in report
+    assert len(frames := list((tmp_path / "home").glob("*.png"))) == COUNT
+    for frame in frames:
+        with Image.open(frame) as at_home, Image.open(tmp_path / "mixed" / frame.name) as mixed:
+            assert at_home.tobytes() == mixed.tobytes()
