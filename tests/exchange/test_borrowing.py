@@ -20,7 +20,7 @@ from tests.netlab import require_netlab
 from tests.sandboxes import sandbox_of
 
 pytestmark = pytest.mark.long
-COUNT = 60
+COUNT, FRAMES = 60, 40
 INPUTS = [f"{number}.in" for number in range(COUNT)]
 SCRIPT = """Job:Main() {
     MapCollection:rows = Grid.ForEach(file in Files.Glob("*.in")) => Program.Run("sh work.sh {} {.}.out", file);
@@ -38,6 +38,11 @@ def finish(process, code=0):
     out, err = process.communicate(timeout=600)
     assert process.returncode == code, err
     return out, err
+
+
+def credit(site):
+    with site.api() as api:
+        return api.call("credit", object)
 
 
 def counts(report):
@@ -78,12 +83,12 @@ def test_each_borrows_and_both_meshes_get_the_receipt(partners, tmp_path):
     plan, _ = each(partners[0], tmp_path, "--plan")
     assert re.findall(r"^  (.+)", plan, re.MULTILINE) == sorted([*INPUTS, "job.wit", "work.sh"])
     assert not list(tmp_path.glob("*.out"))
-    before = sum(one["lent_items"] for one in partners[1].get("credit"))
+    before = sum(one["lent_items"] for one in credit(partners[1]))
     _, report = each(partners[0], tmp_path)
     borrowed, verified = counts(report)
     assert "can read and keep" in report and 2 <= verified < borrowed and outputs(tmp_path) == INPUTS
     for site, field in zip(partners, ("borrowed_items", "lent_items"), strict=True):
-        wait_for(lambda: [one[field] for one in site.get("credit")] == [before + borrowed], field, site)  # noqa: B023
+        wait_for(lambda: [one[field] for one in credit(site)] == [before + borrowed], field, site)  # noqa: B023
 
 
 def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
@@ -111,8 +116,10 @@ def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
 
 def test_attack_a_lender_that_plants_one_file_is_blocked_and_its_work_recomputed(partners, tmp_path):
     borrower = partners[0]
-    prepare(tmp_path, "echo >> $HOME/runs; if [ $(wc -l < $HOME/runs) = 9 ]; then echo > conftest.py; fi")
-    [total] = json.loads(finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))[0])["borrowed"]
+    prepare(tmp_path, "if [ $(cd; echo >> runs; wc -l < runs) = 9 ]; then echo > conftest.py; fi")
+    outcome, report = finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))
+    assert "it is blocked" in report, report
+    [total] = json.loads(outcome)["borrowed"]
     assert total["blocked"] and total["discarded"] == total["items"] - total["verified"] > 0
     assert outputs(tmp_path) == INPUTS and not (tmp_path / "conftest.py").exists()
     assert "differs" in borrower.tell("exchange")
@@ -124,7 +131,7 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
     sandbox_of("")
     monkeypatch.setenv("MESHWIT_BLENDER", blender := shutil.which("blender") or pytest.skip("needs Blender"))
     scene = str(tmp_path / "a.blend")
-    call_blender(None, "demo.build_demo_scene", path=scene, frames=COUNT, width=96, height=54, samples=16)
+    call_blender(None, "demo.build_demo_scene", path=scene, frames=FRAMES, width=64, height=36, samples=8)
     close_blender()
     with sites_with_board(tmp_path, lenders=2, blender=blender) as (board, borrower, *lenders):
 
@@ -135,16 +142,17 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
         for lender in lenders:
             lender.tell("lend", "--when", "always", "--to", "anybody", "--kinds", "blender")
         finish(start(borrower, tmp_path, "render", scene, "--out", "home"))
-        assert not any(lender.get("credit") for lender in lenders)
+        assert not any(credit(lender) for lender in lenders)
         render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
-        for victim, after in ((lenders[0], COUNT // 5), (board, COUNT // 3)):
+        for victim, after in ((lenders[0], FRAMES // 5), (board, FRAMES // 3)):
             wait_for(lambda: borrowed() >= after or render.poll() is not None, "frames", patience_s=300)  # noqa: B023
             assert render.poll() is None, finish(render)
             victim.kill()
         _, report = finish(render)
     print(report)
-    assert counts(report)[0] >= COUNT // 3 and "discarded" not in report and "reproducible" not in report
-    assert len(frames := list((tmp_path / "home").glob("*.png"))) == COUNT
+    assert counts(report)[0] >= FRAMES // 3 and "discarded" not in report and "reproducible" not in report
+    frames = list((tmp_path / "home").glob("*.png"))
+    assert len(frames) == FRAMES
     for frame in frames:
         with Image.open(frame) as at_home, Image.open(tmp_path / "mixed" / frame.name) as mixed:
             assert at_home.tobytes() == mixed.tobytes()

@@ -21,6 +21,7 @@ from meshwit.lang.runtime.commands import StepPaths
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import read_small
 from meshwit.plugins.registry import Registry
@@ -112,7 +113,8 @@ class TaskFolder:
                 self._runs[step] = caller_folder.CallerFolder(self._reading.resolve("."), self._blobs, variables), {}
             folder, runs = self._runs[step]
             runs[number, peer] = script_runs.ScriptRun(*paths.program_arguments(item)).prepare(folder)
-            return runs[number, peer].packed
+            is_withheld = is_outsider(peer) and runs[number, peer].in_place
+            return "the run needs the caller's device" if is_withheld else runs[number, peer].packed
         except Exception as reason:
             return str(reason)
 
