@@ -17,7 +17,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.bench.cores import ALL_CORES
-from meshwit.bench.resources import NO_RESOURCES
 from meshwit.bench.sizes import rough_size
 from meshwit.codec import Buffer, CodecError
 from meshwit.model.ids import PeerId
@@ -225,7 +224,7 @@ class LentWorker(WorkerService):
     def _prepare(self, effect: do.PreparePoolStep) -> None:
         opened, number, store = effect.opened, effect.number, self._borrowers[effect.leader].blobs.store
         try:
-            if opened.resources != NO_RESOURCES:
+            if opened.resources.gpus or opened.resources.gpu_memory_bytes or opened.resources.named:
                 raise StepRefusedError("lends no GPUs or named resources")
             if reason := self.host.slot_grants.why_never(opened):
                 raise StepRefusedError(reason)
