@@ -198,6 +198,8 @@ class StepRun:
     @property
     def has_members(self) -> bool:
         """True if a device of this mesh can run it, or may return."""
+        if not self.lenders:  # asked of every step after every report
+            return bool(self.workers or self.away)
         return any(peer not in self.lenders for peer in (*self.workers, *self.away))
 
     @property
