@@ -5,8 +5,10 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
+import psutil
 import pytest
 from PIL import Image
 from playwright.sync_api import expect
@@ -61,7 +63,7 @@ def partners(tmp_path_factory):
         yield borrower, lender
 
 
-def prepare(folder, on_lender='test -z "$PASSWORD"'):
+def prepare(folder, on_lender="! printenv PASSWORD"):
     """A program that copies a file, slowly at home."""
     (folder / "work.sh").write_text(f'cp $1 $2; if [ "$MESHWIT_IN_SANDBOX" ]; then {on_lender}; else sleep 0.3; fi\n')
     for name in INPUTS:
@@ -143,16 +145,21 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
             lender.tell("lend", "--when", "always", "--to", "anybody", "--kinds", "blender")
         finish(start(borrower, tmp_path, "render", scene, "--out", "home"))
         assert not any(credit(lender) for lender in lenders)
-        render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
-        for victim, after in ((lenders[0], FRAMES // 5), (board, FRAMES // 3)):
-            wait_for(lambda: borrowed() >= after or render.poll() is not None, "frames", patience_s=300)  # noqa: B023
-            assert render.poll() is None, finish(render)
-            victim.kill()
+        at_home = [one for one in psutil.Process(borrower.peer.pid).children(recursive=True) if "blender" in one.name()]
+        assert at_home
+        with ExitStack() as stack:  # the job cannot end while its own Blender is stopped
+            for process in at_home:
+                process.suspend()
+                stack.callback(subprocess.run, ["sh", "-c", f"kill -CONT {process.pid}"])
+            render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
+            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 3)):
+                wait_for(lambda: borrowed() >= after, "borrowed frames", patience_s=300)  # noqa: B023
+                assert render.poll() is None
+                victim.kill()
         _, report = finish(render)
-    print(report)
     assert counts(report)[0] >= FRAMES // 3 and "discarded" not in report and "reproducible" not in report
     frames = list((tmp_path / "home").glob("*.png"))
     assert len(frames) == FRAMES
     for frame in frames:
-        with Image.open(frame) as at_home, Image.open(tmp_path / "mixed" / frame.name) as mixed:
-            assert at_home.tobytes() == mixed.tobytes()
+        with Image.open(frame) as expected, Image.open(tmp_path / "mixed" / frame.name) as mixed:
+            assert expected.tobytes() == mixed.tobytes()

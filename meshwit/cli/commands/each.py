@@ -174,8 +174,9 @@ def each(
         )
         job = CommandJob(given, output, jobs or "0")
         if plan:
-            besides = "the commands, the variables that they name, their input and output, and other files' names"
-            show_plan(job.sent_files(options), queue, besides)
+            files, names = job.sent_names(options)
+            besides = "the commands, their input and output, and the names of other files"
+            show_plan(files, queue, f"the variables {', '.join(sorted(names))}; {besides}" if names else besides)
             return
         if dry_run:
             job.list_commands()

@@ -27,7 +27,8 @@ from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
-from meshwit.programs.messages import RunReply
+from meshwit.programs.messages import RunReply, RunRequest, unpack
+from meshwit.programs.paths import shown
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
 
@@ -117,13 +118,16 @@ class CommandJob:
             values = Inputs(run.values, run.number, order % slots + 1)
             printer.add(EndedRun(order, values, self._given.template.command(values, os.path.lexists), RunReply()))
 
-    def sent_files(self, options: CommandOptions) -> set[str]:
-        """The files that the runs would take to other devices."""
-        folder, files = CallerFolder(Path.cwd(), self._store, dict(os.environ), local=True), set()
+    def sent_names(self, options: CommandOptions) -> tuple[set[str], set[str]]:
+        """The files and the environment variables that the runs would take to any device."""
+        folder = CallerFolder(Path.cwd(), self._store, dict(os.environ), local=True)
+        files, variables = set[str](), set[str]()
         for run in self._remaining(usable_cores()):
             command = self._given.template.command(Inputs(run.values, run.number), os.path.lexists)
-            files.update(folder.prepare(command, run.values, options).sent_files)
-        return files
+            if not (prepared := folder.prepare(command, run.values, options)).in_place:
+                files.update(prepared.sent_files)
+                variables.update(map(shown, unpack(prepared.packed, RunRequest).variables))
+        return files, variables
 
     def run(
         self,

@@ -14,7 +14,6 @@ from meshwit.client.mesh import MeshJob, running_peer
 from meshwit.client.render.frame_making import Calls, Work
 from meshwit.client.task_errors import TaskError
 from meshwit.lang.control import Failure
-from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.incidents import waiting_text
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -28,20 +27,16 @@ OF_PARTS: Final = "Render.ShotOfParts"
 def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
     """Yield frames with their finished calls. `numbers` lists the frames in item order. Raises CommandError if the
     job does not complete."""
-    frames, borrowed = _Frames(work, numbers), BorrowedWork()
+    frames = _Frames(work, numbers)
     for event in job.events():
         if isinstance(event, events.FilesMade):
             for file in event.files:
                 yield from frames.made(file)
-        elif isinstance(event, events.Borrowed):
-            borrowed.note(event)
         elif isinstance(event, events.JobWaiting):
             console.say(waiting_text(event.reason, event.starts_at))
         elif isinstance(event, events.ItemFailed) and not event.retried:
             yield from frames.failed(event.failure)
     outcome = job.result()
-    for line in borrowed.lines():
-        console.say(line)
     if outcome.state is not JobState.COMPLETED:
         message = outcome.error.message if outcome.error else f"the job was {outcome.state}"
         raise CommandError(message, code=ExitCode.FAILED)

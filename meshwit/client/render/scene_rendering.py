@@ -67,7 +67,7 @@ def render_scene(
             versions = found.versions if fast else found.versions[:1]
             devices = found.devices_with(versions, own=runs_scripts)
             working, summary = found.availability(devices)
-            console.say(summary)
+            console.say(summary + "; lenders join as they are found" * queue.borrow)
             exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
             settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
             needed = requirement(versions, plan.needs)

@@ -204,7 +204,8 @@ def _verify(
     ]
     if peer in step.lenders:
         failed = read.faults if _has_sent_blobs(codec, read.values, done) else set(read.numbers)
-        error = one_line(next((each.message for each in read.faults.values()), ""), 200)
+        errors = map(value_comparison.run_failure, read.values) if step.settings.runs_programs else ()
+        error = one_line(next(filter(None, chain((each.message for each in read.faults.values()), errors)), ""), 200)
         size = len(done.header) + sum(map(len, report.buffers)) + sum(map(len, done.outputs.values()))
         items, took = leader.verifier.lender_reported(step, peer, results, error, failed, size, kind(codec), now)
         if leader.timeline is not None and items:

@@ -76,20 +76,29 @@ class RunComparison(ValueComparison):
     def shape(self, value: Any) -> Hashable:
         """The kinds of change, so that no unverified run adds a hidden or executable file, a link or a deletion,
         unless runs on members do too."""
-        try:
-            reply, _, row = _read_run(value)
-        except (ValueError, TypeError, LookupError, AttributeError):
+        if run_failure(value):
             return None
+        reply, _, row = _read_run(value)
         kinds = Counter(
             (each.kind, each.mode & 0o100, bool(_UNUSUAL_PATH.search(path)), _extension(path))
             for path, each in reply.changes.items()
         )
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
-        return None if reply.failure else (changes, ValueComparison(self._codec).shape(row))
+        return changes, ValueComparison(self._codec).shape(row)
 
     def agree(self, own: Any, other: Any) -> bool:
         """See `Comparison`."""
         return self._equal(_read_run(own)[1:], _read_run(other)[1:])
+
+
+def run_failure(value: Any) -> str:
+    """Why the run of a program has no usable result; empty if it has one."""
+    try:
+        reply = _read_run(value)[0]
+    except (ValueError, TypeError, LookupError, AttributeError):
+        return "an invalid reply"
+    last = reply.stderr.strip().rpartition(b"\n")[2] if isinstance(reply.stderr, bytes) else b""
+    return reply.failure and f"{reply.failure}: {last.decode(errors='replace')}".removesuffix(": ")
 
 
 def with_device(value: Any, name: str) -> Any:
