@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from meshwit.model.outsiders import Outsider, outsider_id
 from meshwit.peer.exchange.credit import ledger
-from meshwit.peer.exchange.credit.ledger import Account, CreditLedger
+from meshwit.peer.exchange.credit.ledger import CreditAccount, CreditLedger
 from meshwit.peer.trust.keys import DeviceKey, verify
 
 
@@ -53,7 +53,7 @@ def test_attack_forging_or_transferring_a_receipt():
     forged = replace(receipt, statement=inflated, by_lender=other.ledger._sign(inflated))
     for each in (forged, replace(forged, by_borrower=forged.by_lender), replace(forged, by_borrower=b"")):
         one.ledger.receive(other.seen, each)
-        one.ledger.load(one.key.id, 0, Account(inflated, each))
+        one.ledger.load(one.key.id, 0, CreditAccount(inflated, each))
     one.ledger.receive(third.seen, receipt)
     assert [one.ledger.totals(each).borrowed_s for each in ("other", "third")] == [10.0, 1.0]
 

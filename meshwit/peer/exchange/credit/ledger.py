@@ -59,7 +59,7 @@ class Receipt(msgspec.Struct, frozen=True, array_like=True):
     by_lender: _Signature = b""
 
 
-class Account(msgspec.Struct, frozen=True):
+class CreditAccount(msgspec.Struct, frozen=True):
     """One device's dealings with one outsider, in one direction.
 
     Attributes:
@@ -107,16 +107,16 @@ class CreditLedger:
     def __init__(
         self, signer: Signer, verify: Verifier, party: Callable[[], str], counts: Callable[[PeerId], bool]
     ) -> None:
-        self.unsaved: dict[int, Account] = {}
+        self.unsaved: dict[int, CreditAccount] = {}
         self._signer = signer
         self._verify = verify
         self._party = party
         self._counts = counts
         self._me = peer_id(signer.public_key)
-        self._accounts: dict[tuple[PeerId, int], Account] = {}
+        self._accounts: dict[tuple[PeerId, int], CreditAccount] = {}
         self._by_party: dict[str, dict[Statement, tuple[PeerId, int]]] = {}
 
-    def load(self, device: PeerId, slot: int, account: Account) -> None:
+    def load(self, device: PeerId, slot: int, account: CreditAccount) -> None:
         """Take a stored account of a device, unless it is invalid."""
         counted = account.counted
         own = counted.lender if _is_lent(slot) else counted.borrower
@@ -170,15 +170,15 @@ class CreditLedger:
             if not self._is_complete(receipt):
                 return None
             has_lost_count = not is_proposal and not account.counted.covers(stated)  # as after a crash
-            account = Account(stated if has_lost_count else account.counted, receipt)
+            account = CreditAccount(stated if has_lost_count else account.counted, receipt)
             self._save(slot, account)
         return account.receipt if is_proposal else None
 
-    def _find(self, other: Outsider, *, lent: bool) -> tuple[int | None, Account]:
+    def _find(self, other: Outsider, *, lent: bool) -> tuple[int | None, CreditAccount]:
         ours, theirs = (outsider_id(self._me), self._party()), (other.id, other.party)
         sides = Statement(*ours, *theirs) if lent else Statement(*theirs, *ours)
         place = self._by_party.get(other.party, {}).get(sides)
-        return (None, Account(sides)) if place is None else (place[1], self._accounts[place])
+        return (None, CreditAccount(sides)) if place is None else (place[1], self._accounts[place])
 
     def _free_slot(self, *, lent: bool) -> int:
         def significance(slot: int) -> tuple[bool, float]:
@@ -190,11 +190,11 @@ class CreditLedger:
         has_helped = cache(lambda party: self.totals(party).borrowed_s > 0)
         return min(range(lent, 2 * ACCOUNTS_MAX, 2), key=significance)
 
-    def _save(self, slot: int, account: Account) -> None:
+    def _save(self, slot: int, account: CreditAccount) -> None:
         self.unsaved[slot] = account
         self._put(self._me, slot, account)
 
-    def _put(self, device: PeerId, slot: int, account: Account) -> None:
+    def _put(self, device: PeerId, slot: int, account: CreditAccount) -> None:
         if (old := self._accounts.get((device, slot))) is not None:
             places = self._by_party.get(party := _other_party(slot, old), {})
             if places.get(old.counted.sides) == (device, slot):
@@ -220,5 +220,5 @@ def _is_lent(slot: int) -> bool:
     return slot % 2 == 1
 
 
-def _other_party(slot: int, account: Account) -> str:
+def _other_party(slot: int, account: CreditAccount) -> str:
     return account.counted.borrower_party if _is_lent(slot) else account.counted.lender_party

@@ -15,7 +15,7 @@ from meshwit.model.outsiders import Outsider
 from meshwit.model.records import Record, Signer
 from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
 from meshwit.peer.exchange.contact.contacts import Contacts
-from meshwit.peer.exchange.credit.ledger import Account, CreditLedger, Receipt
+from meshwit.peer.exchange.credit.ledger import CreditAccount, CreditLedger, Receipt
 from meshwit.peer.people.usage import KEEP_S
 from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.policy.roles import Right
@@ -113,7 +113,7 @@ class Credit:
     def _load(self, records: list[Record]) -> None:
         for record in records:
             slot = record.topic.partition(":")[2]
-            if slot.isdecimal() and (account := payload_of(record, Account)) is not None:
+            if slot.isdecimal() and (account := payload_of(record, CreditAccount)) is not None:
                 self._ledger.load(record.owner, int(slot), account)
 
     def _save(self) -> None:
