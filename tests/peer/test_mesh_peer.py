@@ -14,6 +14,7 @@ from meshwit.peer.control.options import UpError
 from meshwit.peer.mesh import member_contact
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.profile import encode
+from meshwit.peer.mesh.saved_state import load_state
 from tests.peer.mesh.small_peers import alone_on_this_device, founded, in_a_lab
 
 
@@ -376,6 +377,7 @@ def test_a_device_installed_anew_has_its_name_back_when_the_old_one_is_forgotten
         await lab.until(lambda: first.states() == both and len(new.states()) == 2, "it is there beside the old one")
         await second.peer.forget("mac")
         await lab.until(lambda: set(first.states()) == {"eve", "mac-2"}, "it is forgotten everywhere")
+        await lab.until(lambda: load_state(new.peer.parts.keeper.folder).freed_name, "the new device has heard of it")
         await new.down()
         await new.up(first)
         await lab.until(lambda: first.states() == {"eve": "alive", "mac": "alive"}, "it has its name")

@@ -25,6 +25,7 @@ from meshwit.peer.leader.effects import BlockLender, CreditLender
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import LoanTerms, WorkerPeer
 from meshwit.peer.people.usage import REFERENCE_SCORE
+from meshwit.peer.policy.work_kinds import task_kinds
 from meshwit.peer.protocol import tasks
 
 SLOTS_MAX: Final = 256
@@ -75,12 +76,16 @@ class Borrowing:
     # --- jobs ------------------------------------------------------------------------------------------------------
 
     def _job_changed(self, job: RunningJob) -> None:
-        if job in self._leaders.jobs:
+        if job not in self._leaders.jobs:
+            self._offered.pop(job, None)
+        elif job not in self._offered:
             self._offered[job] = {}
             job.tell(Borrowed("", at=job.leader.elapsed(self._loop.time())))
-        else:
-            self._offered.pop(job, None)
-        self._contacts.seek(bool(self._offered))
+        known = self._engine.registry.offer.activities
+        used = [
+            task_kinds(known[name] for name in each.activities) for each in self._offered if each.activities is not None
+        ]
+        self._contacts.seek(bool(used), {kind for kinds in used for kind in kinds if kind})
         self._loop.call_soon(self._refresh)
 
     def _refresh(self) -> None:

@@ -12,6 +12,7 @@ from meshwit.events import JobEvent
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
+from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
@@ -47,6 +48,13 @@ class PrepareStep(msgspec.Struct, frozen=True):
     adopted: list[tuple[int, int]] = []
     programs: str = ""
     plain_results: bool = False
+
+    @property
+    def activities(self) -> list[str]:
+        """The names of those that `task` calls; none if it is a string."""
+        if isinstance(self.task, EncodedTask):
+            return self.task.activities
+        return [] if isinstance(self.task, str) else [call.activity.name for call in activities_in(self.task)]
 
 
 class SendToWorker(msgspec.Struct, frozen=True):

@@ -133,7 +133,7 @@ class LeaderService:
         self.ended = EndedJobs()
         self.on_change: Callable[[RunningJob], None] = lambda _: None
         self.on_borrowing: Callable[[RunningJob], None] = lambda _: None
-        """Called with a job that may borrow, when it starts here and when it ends."""
+        """Called with a job that may borrow, when it starts here, uses further activities, or ends."""
         self.on_verdict: Callable[[CreditLender | BlockLender], None] = lambda _: None
         self.owners = owners
         self.blobs: BlobSource | None = None

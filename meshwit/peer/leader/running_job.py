@@ -68,6 +68,7 @@ class RunningJob:
         submitter: the peer it was submitted on.
         ticket: its place in the queue; None on a peer that stores no jobs.
         borrows, verifies_all: see `JobOptions`.
+        activities: if it borrows, those of its steps so far; None before the first.
         failed_before: commands that failed before the job was resumed.
         waiting: `Leader.why_waiting` as of a few seconds ago.
         released: its values are dropped; the outcome is read from the records.
@@ -100,6 +101,7 @@ class RunningJob:
         self.epoch = self.rank = 0
         self.released = False
         self.borrows = self.verifies_all = False
+        self.activities: set[str] | None = None
         self.waiting = ""
         self.submitter: PeerId | None = None
         self.ticket: JobTicket | None = None

@@ -16,7 +16,7 @@ from meshwit.files.received_files import PREPARED_RUN
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
-from meshwit.lang.runtime.task_packing import activities_in, pack
+from meshwit.lang.runtime.task_packing import pack
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import as_output, collect_warnings
@@ -67,7 +67,7 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
         value = codec.encode_with_blobs({"task": packed, "captured": effect.captured})
     except Exception as reason:  # a controller's own types may raise anything
         return str(reason) or "its values cannot be encoded"
-    return EncodedTask(value, [call.activity.name for call in activities_in(effect.task)])
+    return EncodedTask(value, effect.activities)
 
 
 def open_folder(
