@@ -57,6 +57,7 @@ _ENCODED: Final = 12
 """Only between a peer and its own worker processes: older peers do not know it."""
 _COLUMNS: Final = 13
 """A `ColumnTable`. Peers of version 0.1.0 do not know it."""
+_EXTENSION_MARKS: Final = b"\xc7\xc8\xc9\xd4\xd5\xd6\xd7\xd8"
 _CELL_TYPES: Final = ("H", "I", "q", "d")
 _BLOCK_ROWS: Final = 512
 """Rows that are built together; they fit into the processor's cache."""
@@ -95,12 +96,16 @@ class UnreadValue:
     buffers: Sequence[Buffer] = ()
 
 
-def select_unread(header: Buffer, buffers: Sequence[Buffer], positions: Iterable[int]) -> UnreadValue:
-    """Some items of an encoded list, without decoding any. Raises CodecError."""
+def select_unread(header: Buffer, buffers: Sequence[Buffer], count: int, positions: Iterable[int]) -> UnreadValue:
+    """Some items of an encoded list of `count`, without decoding any. Raises CodecError."""
     try:
-        found: Any = msgspec.msgpack.decode(header, type=list[msgspec.Raw] | Ext)
-        are_tuples = isinstance(found, Ext) and found.code == _TUPLES
-        items = msgspec.msgpack.decode(found.data, type=list[msgspec.Raw]) if are_tuples else found
+        are_tuples = (data := memoryview(header))[0] in _EXTENSION_MARKS
+        if are_tuples:
+            data = memoryview(msgspec.msgpack.decode(header, type=Ext).data)
+        length = int.from_bytes(data[1 : 3 if data[0] == 0xDC else 5]) if data[0] >= 0xDC else data[0] - 0x90
+        if length != count:  # checked first, since each byte of a longer list would become an object
+            raise TypeError(f"it has {length} items")
+        items = msgspec.msgpack.decode(data, type=list[msgspec.Raw])
         chosen = [items[position] for position in positions]
     except (msgspec.MsgspecError, RecursionError, IndexError, TypeError) as error:
         raise CodecError(f"not an encoded list of these items: {error}") from None
@@ -218,13 +223,17 @@ class Codec:
             raise CodecError(f"the value is nested deeper than {DEPTH_MAX}") from None
         return EncodedValue(header, encoding.buffers, list(encoding.blobs.items()))
 
-    def decode(self, header: Buffer, buffers: Sequence[Buffer] = ()) -> Any:
+    def decode(self, header: Buffer, buffers: Sequence[Buffer] = (), *, bounded: bool = False) -> Any:
         """Return the value; arrays are read-only views of ``buffers``.
+
+        With `bounded`, the forms in which a few bytes can stand for many are refused.
 
         Raises:
             CodecError: the bytes are not what `encode` returns, whatever is wrong with them.
         """
         try:
+            if bounded:
+                return _BoundedDecoding(self, list(buffers), 0, []).value(header)
             return _Decoding(self, buffers, 0, [1]).value(header)
         except CodecError:
             raise
@@ -502,7 +511,7 @@ class _Decoding:
     def _deeper(self) -> _Decoding:
         if self.depth > DEPTH_MAX:
             raise CodecError(f"nested deeper than {DEPTH_MAX}")
-        return _Decoding(self.codec, self.buffers, self.depth + 1, self.left)
+        return type(self)(self.codec, self.buffers, self.depth + 1, self.left)
 
     def _encoded(self, place: int, count: int, pieces: int = 1) -> Any:
         if not self.left or count < 0:
@@ -529,3 +538,19 @@ class _Decoding:
         array = array.reshape(shape, order=order)
         array.flags.writeable = False
         return array
+
+
+class _BoundedDecoding(_Decoding):
+    """Reads each buffer once and no `ColumnTable`, so a value grows no faster than its bytes."""
+
+    __slots__ = ()
+
+    def _cells(self, part: tuple[str, bytes | int] | None) -> Any:
+        raise CodecError("a table by column is not accepted here")
+
+    def _buffer(self, index: int) -> Buffer:
+        assert isinstance(self.buffers, list)
+        if not len(buffer := super()._buffer(index)):
+            raise CodecError(f"buffer {index} is empty, or is used twice")
+        self.buffers[index] = b""
+        return buffer

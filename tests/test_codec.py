@@ -306,7 +306,7 @@ def test_numpy_is_not_imported_for_those_without_arrays():
 @pytest.mark.parametrize("items", [[1, "two", None], [(1, 2), (3, 4), (5, 6)], [bytes(70_000), (1,), b"x" * 70_000]])
 def test_items_are_selected_without_decoding(items):
     header, buffers = Codec().encode(items)
-    assert Codec().decode(*Codec().encode(select_unread(header, buffers, [2, 1]))) == [items[2], items[1]]
+    assert Codec().decode(*Codec().encode(select_unread(header, buffers, len(items), [2, 1]))) == [items[2], items[1]]
     for wrong in (header, b"", b"\x01", Codec().encode((1, 2, 3, 4))[0]):
         with pytest.raises(CodecError):
-            select_unread(wrong, buffers, [3])
+            select_unread(wrong, buffers, len(items), [3])

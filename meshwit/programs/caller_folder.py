@@ -22,6 +22,7 @@ from meshwit.programs.paths import shown
 from meshwit.programs.snapshots import FolderSnapshot, FolderView, NotPortableError
 from meshwit.system import SYSTEM
 
+NOT_APPLIED: Final = "its changes were not applied"
 _CHANGES_OUTPUT: Final = re.compile(r"LANG|LC_\w+|TZ")
 _OF_DEVICE: Final = frozenset({"PATH", "HOME", "PWD", "HOSTNAME", "TMPDIR", "_"})
 _MISSED_SHOWN: Final = 3
@@ -131,7 +132,7 @@ class CallerFolder:
                     ).apply()
                 warnings = [ActivityWarning("file-conflict", each) for each in conflicts]
         except (OSError, ValueError) as reason:
-            reply = reply.failed(f"its changes were not applied: {getattr(reason, 'strerror', None) or reason}")
+            reply = reply.failed(f"{NOT_APPLIED}: {getattr(reason, 'strerror', None) or reason}")
         if reply.missed:
             names = ", ".join(map(shown, sorted(reply.missed)[:_MISSED_SHOWN]))
             more = f" and {len(reply.missed) - _MISSED_SHOWN:,} more" if len(reply.missed) > _MISSED_SHOWN else ""

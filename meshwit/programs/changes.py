@@ -118,7 +118,7 @@ class ChangeSet:
         folder, status = below(self._folder, path), self._status(path)
         if status and stat.S_ISDIR(status.st_mode):
             return
-        if status and is_current(self._seen.get(path), status):
+        if status and path in self._changes and is_current(self._seen.get(path), status):
             self._set_aside(path)
         folder.mkdir()
         self._undo.callback(folder.rmdir)

@@ -183,7 +183,7 @@ def unpack(packed: Any, kind: type[T]) -> T:
     """Decode and validate a message from any device. Raises ValueError."""
     try:
         return msgspec.msgpack.decode(packed[0], type=kind)
-    except (msgspec.MsgspecError, TypeError, LookupError) as reason:
+    except (msgspec.MsgspecError, TypeError, LookupError, RecursionError) as reason:
         raise ValueError(f"invalid {kind.__name__}: {reason}") from None
 
 

@@ -26,7 +26,7 @@ class PlainCodec(Codec):
         except ValueError:
             return EncodedValue(b"w" + marshal.dumps(_wrapped(value), MARSHAL_VERSION), [], [])
 
-    def decode(self, header: Buffer, buffers: Sequence[Buffer] = ()) -> Any:
+    def decode(self, header: Buffer, buffers: Sequence[Buffer] = (), *, bounded: bool = False) -> Any:
         try:
             value = marshal.loads(memoryview(header)[1:])
             return _unwrapped(value) if header[:1] == b"w" else value

@@ -22,7 +22,7 @@ from tests.netlab import require_netlab
 from tests.sandboxes import sandbox_of
 
 pytestmark = pytest.mark.long
-COUNT, FRAMES = 60, 40
+COUNT, FRAMES = 60, 48
 INPUTS = [f"{number}.in" for number in range(COUNT)]
 SCRIPT = """Job:Main() {
     MapCollection:rows = Grid.ForEach(file in Files.Glob("*.in")) => Program.Run("sh work.sh {} {.}.out", file);
@@ -152,12 +152,12 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
                 process.suspend()
                 stack.callback(subprocess.run, ["sh", "-c", f"kill -CONT {process.pid}"])
             render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
-            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 3)):
+            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 2)):
                 wait_for(lambda: borrowed() >= after, "borrowed frames", patience_s=300)  # noqa: B023
                 assert render.poll() is None
                 victim.kill()
         _, report = finish(render)
-    assert counts(report)[0] >= FRAMES // 3 and "discarded" not in report and "reproducible" not in report
+    assert counts(report)[0] >= FRAMES // 2 and "discarded" not in report and "reproducible" not in report
     frames = list((tmp_path / "home").glob("*.png"))
     assert len(frames) == FRAMES
     for frame in frames:

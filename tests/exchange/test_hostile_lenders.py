@@ -11,8 +11,9 @@ from meshwit.model.incidents import JobIncidents
 from meshwit.model.job_options import JobOptions
 from meshwit.model.outsiders import WORK_KINDS, LendingOffer
 from meshwit.peer.control.api import PeerError, Submission
+from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.exec.messages import TaskFailure
-from meshwit.peer.protocol.tasks import AssignBatch, OpenStep, TaskResults
+from meshwit.peer.protocol.tasks import AssignBatch, ItemsReturned, OpenStep, Span, TaskResults
 from tests.exchange.meshes import contacts, find_lenders, meshes, pair
 
 pytestmark = pytest.mark.long
@@ -47,6 +48,9 @@ async def scripted_lender(lab, answer):
         received.append(message)
         if isinstance(message, AssignBatch):
             fields = answer(borrower, numbers := message.items.numbers)
+            if "returned" in fields:
+                route.send(ItemsReturned(message.step, fields["returned"]))
+                return
             header = engine.codec.encode(fields.pop("values", [None] * len(numbers)))[0]
             seconds = array.array("f", [float("nan")] * len(numbers)).tobytes()
             route.send(TaskResults(message.step, message.items, header, seconds, **fields))
@@ -75,9 +79,18 @@ def test_attack_a_lender_gets_only_the_tasks_of_jobs_that_borrow(in_lab):
 def test_attack_a_lender_cannot_have_a_pickle_loaded_or_fail_an_item(in_lab, tmp_path):
     async def test(lab):
         failure = TaskFailure("raised", "", "trap", pickled=pickle.dumps(Trap(tmp_path / "loaded")))
-        borrower, _ = await scripted_lender(lab, lambda _, items: {"failures": dict.fromkeys(items, failure)})
+        borrower, received = await scripted_lender(lab, lambda _, items: {"failures": dict.fromkeys(items, failure)})
         _, incidents = await run(borrower, borrow=True)
-        assert "trap" in str(incidents.left_out) and not (tmp_path / "loaded").exists()
+        assert "trap" in str(incidents.left_out)
+        outcomes, asked = [], OpenStream(activity="Math.Abs", queue=JobOptions(borrow=True))
+        received.clear()
+        stream = borrower.peer.parts.jobs.open_stream(asked, outcomes.extend, lambda _: None)
+        await lab.until(lambda: stream.slots > 1, "the lender has joined")
+        stream.append(list(range(40)))
+        stream.close()
+        await stream.ended()
+        assert received and dict(outcomes) == {x: x for x in range(40)}, "a caller loads the pickle of a failure"
+        assert not (tmp_path / "loaded").exists()
 
     in_lab(test)
 
@@ -92,5 +105,13 @@ def test_attack_a_lender_cannot_return_a_file_of_the_borrower_by_its_hash(in_lab
         borrower, received = await scripted_lender(lab, answer)
         _, incidents = await run(borrower, borrow=True)
         assert received and not incidents.json()["borrowed"], "it was taken for a result"
+
+    in_lab(test)
+
+
+def test_a_lender_that_returns_items_that_it_was_not_given_is_left_out(in_lab):
+    async def test(lab):
+        borrower, _ = await scripted_lender(lab, lambda *_: {"returned": Span(0, 10**6)})
+        assert "not given" in str((await run(borrower, borrow=True))[1].left_out)
 
     in_lab(test)

@@ -24,7 +24,7 @@ from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.display_text import count_text
 from meshwit.peer.control.api import PeerError
-from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
+from meshwit.programs.caller_folder import NOT_APPLIED, CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.messages import RunReply
 from meshwit.programs.templates import Inputs, Template
 
@@ -81,6 +81,7 @@ class _Try(NamedTuple):
     attempt: int = 1
     command: str = ""
     prepared: PreparedRun | None = None
+    at_home: bool = False
 
 
 class Runner:
@@ -186,7 +187,7 @@ class Runner:
                     return
                 one = self._open[one.order] = one._replace(prepared=prepared)
                 self._sizes[one.order] = len(prepared.packed[0]) + sum(each.size for each in prepared.packed[1])
-                future = self._streams.stream(at_home=prepared.in_place).submit(prepared.packed)
+                future = self._streams.stream(at_home=prepared.in_place or one.at_home).submit(prepared.packed)
         except Exception as reason:
             future = Future()
             future.set_exception(reason)
@@ -194,6 +195,9 @@ class Runner:
 
     def _settle(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
         reply, warnings = self._reply(one, future)
+        if self._streams.borrows and reply.error.startswith(NOT_APPLIED) and not one.at_home:
+            self._submit(one._replace(at_home=True))  # the changes may be a lender's
+            return
         if reply.failure and one.prepared and one.attempt < self._plan.tries and not self._halting.is_reached:
             self._main.report(note=f"run {one.run.number}: {reply.failure}; it is retried")
             self._submit(one._replace(attempt=one.attempt + 1))

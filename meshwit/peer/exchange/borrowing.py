@@ -21,6 +21,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.exchange.contact.contacts import Contacts
 from meshwit.peer.exchange.credit.service import Credit
+from meshwit.peer.exchange.job_routes import blobs_in
 from meshwit.peer.leader.effects import BlockLender, CreditLender
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import LoanTerms, WorkerPeer
@@ -32,7 +33,7 @@ SLOTS_MAX: Final = 256
 REFRESH_S: Final = 1.0
 """Interval at which jobs learn of blocks and of new measurements of links."""
 DISK_SHARE_MAX: Final = 0.25
-"""The part of the free disk space that one lender's unverified files may take."""
+"""The part of the free disk space that all lenders' unverified files may take."""
 _FOR_LENDERS: Final = (
     "step", "header", "priority", "one_at_a_time", "exclusive", "timeout_s", "memory_max_bytes", "blobs", "shared",
     "software", "cores", "memory_bytes", "resources", "programs",
@@ -52,7 +53,7 @@ class Borrowing:
         self._known: dict[PeerId, Outsider] = {}
         self._unreported: dict[tuple[PeerId, int], int] = {}
         """By lender and open step, the number of items that it may still report."""
-        self._pinned: dict[PeerId, dict[str, int]] = {}
+        self._pinned: dict[tuple[PeerId, int], dict[str, int]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._leaders.on_borrowing, self._leaders.on_verdict = self._job_changed, self._apply
         contacts.on_lenders.append(self._refresh)
@@ -97,8 +98,8 @@ class Borrowing:
         self._unreported = {key: count for key, count in self._unreported.items() if self._leaders.job_of_step(key[1])}
         if not self._offered:
             self._known.clear()
-            for peer in list(self._pinned):
-                self._unpin(peer)
+        for key in [key for key in self._pinned if not (self._offered and self._leaders.job_of_step(key[1]))]:
+            self._unpin(key)
 
     def _update(self, job: RunningJob, offered: dict[PeerId, object]) -> None:
         now, lenders, perform = self._loop.time(), dict(self._contacts.lenders), partial(self._leaders.perform, job)
@@ -131,7 +132,7 @@ class Borrowing:
         elif outsider := self._known.get(verdict.peer):
             weighted_s = sum(seconds * self._weight(peer, verdict.cores) for peer, seconds in verdict.own_s.items())
             self._credit.acknowledge(outsider, verdict.items, weighted_s)
-            self._unpin(verdict.peer)
+            self._unpin((verdict.peer, verdict.step))
 
     def _weight(self, member: PeerId, cores: int) -> float:
         """The weighted device seconds in one second of a task on a member."""
@@ -149,7 +150,7 @@ class Borrowing:
             case tasks.OpenStep():
                 self._unreported[key] = 0
                 kept = {name: getattr(message, name) for name in _FOR_LENDERS}
-                return tasks.OpenStep(job="", plain_results=True, **kept)
+                return tasks.OpenStep(job="", **kept)
             case tasks.AssignBatch() if key in self._unreported:
                 self._unreported[key] += len(message.items.numbers)
                 return replace(message, holders=[])
@@ -176,29 +177,29 @@ class Borrowing:
                 message = replace(message, why=one_line(message.why, 300))
             case tasks.WorkerProcessDied():
                 return
-            case tasks.TaskResults() if reason := self._refusal(peer, message):
+            case tasks.TaskResults() | tasks.ItemsReturned() if reason := self._refusal(peer, message):
                 self._engine.services.say(peer, tasks.CloseStep(message.step, cancel=True))
                 message = tasks.StepRefused(message.step, reason)
             case tasks.TaskResults():
                 message = replace(message, number=0, files=b"", told={}, worker=message.worker % SLOTS_MAX)
         self._leaders.reported(peer, message, buffers)
 
-    def _refusal(self, peer: PeerId, results: tasks.TaskResults) -> str:
+    def _refusal(self, peer: PeerId, results: tasks.TaskResults | tasks.ItemsReturned) -> str:
         """Count a report against the lender's limits, and keep its files until they are verified."""
-        key = peer, results.step
-        if not results.items.sane or not 0 < len(results.items.numbers) <= self._unreported[key]:
+        key, blobs = (peer, results.step), blobs_in(results)
+        if not results.items.sane or not bool(blobs) <= len(results.items.numbers) <= self._unreported[key]:
             return "reported items that it was not given"
         self._unreported[key] -= len(results.items.numbers)
-        pinned = self._pinned.setdefault(peer, {})
-        if fresh := {name: max(size, 4096) for name, size in results.blobs if name not in pinned}:
+        pinned = self._pinned.setdefault(key, {})
+        if fresh := {name: max(size, 4096) for name, size in blobs if name not in pinned}:
             room = DISK_SHARE_MAX * shutil.disk_usage(self._engine.blobs.folder).free
-            if sum(pinned.values()) + sum(fresh.values()) > room:
+            if sum(sum(each.values()) for each in self._pinned.values()) + sum(fresh.values()) > room:
                 return "sent more files than this device's disk can hold for verification"
             pinned |= fresh
             for name in fresh:
                 self._engine.blobs.pin(name)
         return ""
 
-    def _unpin(self, peer: PeerId) -> None:
-        for name in self._pinned.pop(peer, ()):
+    def _unpin(self, key: tuple[PeerId, int]) -> None:
+        for name in self._pinned.pop(key, ()):
             self._engine.blobs.unpin(name)

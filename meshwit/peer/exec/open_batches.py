@@ -83,7 +83,7 @@ class OpenBatch:
             if encoded is not None:
                 return encoded
         if isinstance(given, EncodedItems) and given.is_untrusted:
-            return self.codec.encode(select_unread(given.header, given.buffers, positions))
+            return self.codec.encode(select_unread(given.header, given.buffers, len(self.numbers), positions))
         if (unread := self._unread(positions)) is not None:
             return self.codec.encode(unread)
         if self._items is None:

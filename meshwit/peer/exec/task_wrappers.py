@@ -35,7 +35,7 @@ def load_wrapped(
         return load_task(packed, captured, offer, function_of)
     _, inner, has_files, grouping = packed
     is_lone_call = inner[0] == "invoke" and all(each[0] in ("load", "constant") for each in inner[3])
-    context.takes_columns = is_lone_call and grouping is None
+    context.takes_columns = is_lone_call and grouping is None and not context.plain_results
     writes: list[list[Any]] = []
 
     def function_or_deferred(name: str, form: int) -> Callable[..., Any]:

@@ -62,6 +62,8 @@ def _lines(
         else:
             heading, *files = [*file_lines(chain(*(_files_of(each, context) for each in steps)))] or ["no files"]
             yield from (f"line {line}, when first reached: {heading}", *files)
+    if any(call.activity.runs_program for task, *_ in grid_tasks(program, job) for call in activities_in(task)):
+        yield "programs also disclose the names of the folder's other files"
     read = [each[1:] for each in ledger if each[0] in (FileAccess.READ, FileAccess.OPEN)]
     yield from file_lines([*read, *_blob_names(arguments)], "can leave as a part of items and variables")
 

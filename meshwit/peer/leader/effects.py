@@ -177,6 +177,7 @@ class CreditLender(msgspec.Struct, frozen=True):
     """Acknowledge accepted results. `own_s` is the time that they would have taken on members, at `cores` each."""
 
     peer: PeerId
+    step: int
     items: int
     own_s: dict[PeerId, float]
     cores: int

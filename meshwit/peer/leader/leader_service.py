@@ -429,6 +429,9 @@ class LeaderService:
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step], job.waiting = job, ""
+        if job.borrows and (activities := {*(job.activities or ()), *effect.activities}) != job.activities:
+            job.activities = activities
+            self.on_borrowing(job)
         if self._held.holds(effect.step, effect) or self._held.delays(job, effect):
             return
         worker = self.workers.get(effect.peer)

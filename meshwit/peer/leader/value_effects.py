@@ -158,7 +158,9 @@ def take_report(
 ) -> tuple[list[Effect], WorkerReport]:
     """Decode a worker's results and give them to the leader. Returns the effects, and the report with its values."""
     done = report.done
-    read = read_results(done, report.buffers, codec, faults, measured=isinstance(leader, JobLeader))
+    read = read_results(
+        done, report.buffers, codec, faults, measured=isinstance(leader, JobLeader), bounded=is_outsider(report.peer)
+    )
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
     for item, warnings in done.warnings.items():
         outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
@@ -206,7 +208,7 @@ def _verify(
         failed = read.faults if _has_sent_blobs(codec, read.values, done) else set(read.numbers)
         errors = map(value_comparison.run_failure, read.values) if step.settings.runs_programs else ()
         error = one_line(next(filter(None, chain((each.message for each in read.faults.values()), errors)), ""), 200)
-        size = len(done.header) + sum(map(len, report.buffers)) + sum(map(len, done.outputs.values()))
+        size = len(msgspec.msgpack.encode(done)) + sum(map(len, report.buffers))
         items, took = leader.verifier.lender_reported(step, peer, results, error, failed, size, kind(codec), now)
         if leader.timeline is not None and items:
             leader.timeline.ran(
@@ -293,13 +295,14 @@ def read_results(
     faults: Mapping[int, TaskFault],
     *,
     measured: bool = False,
+    bounded: bool = False,
 ) -> ReportedResults:
     """Parse a report with validated item numbers; `faults` overrides its errors, for results that are unusable here."""
     numbers = report.items.numbers
     seconds = array.array("f")
     try:
         seconds.frombytes(report.seconds)
-        values = codec.decode(report.header, buffers) if report.header else [None] * len(numbers)
+        values = codec.decode(report.header, buffers, bounded=bounded) if report.header else [None] * len(numbers)
         if len(values) != len(numbers) or len(seconds) != len(numbers):
             raise CodecError(f"{len(values)} values of {len(numbers)} items")
     except (CodecError, ValueError, TypeError) as reason:

@@ -176,6 +176,7 @@ class TaskPrograms:
             "cores": opened.cores,
             "roots": [],
             "is_remote": True,
+            "plain_results": True,
         }
         return TaskProgram(fields, activity, is_sandboxed=True)
 

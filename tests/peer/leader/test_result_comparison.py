@@ -7,7 +7,7 @@ import zipfile
 import numpy as np
 import pytest
 
-from meshwit.codec import Codec
+from meshwit.codec import Codec, CodecError, ColumnTable, ColumnValues
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.verification.value_comparison import RunComparison, ValueComparison
 from meshwit.programs.messages import EntryKind, PathEntry, RunReply, pack, stored
@@ -71,14 +71,32 @@ def test_runs_are_compared_by_their_output_and_files():
 
 
 def test_an_unusual_change_has_another_shape():
-    assert RUNS.shape(run()) == RUNS.shape(run(b"sub/2.txt", b"b"))
-    paths = b".a.txt", b"../1.txt", b"/1.txt", b"conftest.py"
-    for other in (*map(run, paths), run(mode=0o755), run(kind=EntryKind.LINK), run(kind=EntryKind.ABSENT)):
+    assert RUNS.shape(run()) == RUNS.shape(run(b"2.txt", b"b"))
+    paths = b".a.txt", b"../1.txt", b"/1.txt", b"conftest.py", b"in.csv/1.txt"
+    for other in (
+        *map(run, paths),
+        run(mode=0o755),
+        run(mode=0o066),
+        (None, None, [run()]),
+        run(kind=EntryKind.LINK),
+        run(kind=EntryKind.ABSENT),
+    ):
         assert RUNS.shape(other) != RUNS.shape(run())
 
 
 def test_a_run_that_failed_or_names_a_stored_file_that_it_did_not_send_is_no_result(tmp_path):
+    nested = b"\x81\xa1z" + b"\x91" * 200_000 + b"\0", []
     secret = stored(BlobStore(tmp_path).put(b"of another job"))
-    assert {RUNS.shape(each) for each in (run(exit_code=1), run(content=secret), run(stderr=secret), 3, (1, 2))} == {
-        None
-    }
+    assert {
+        RUNS.shape(each) for each in (run(exit_code=1), run(content=secret), run(stderr=secret), 3, (1, 2), nested)
+    } == {None}
+
+
+def test_a_few_bytes_of_a_lender_cannot_stand_for_many():
+    codec, data = Codec(), bytes(1 << 17)
+    header, buffers = codec.encode(data)
+    assert codec.decode(header, buffers, bounded=True) == data
+    for encoded in (b"\x92" + 2 * header, buffers), codec.encode(ColumnTable({"a": ColumnValues(["x", "y"])})):
+        assert len(codec.decode(*encoded)) == 2
+        with pytest.raises(CodecError):
+            codec.decode(*encoded, bounded=True)

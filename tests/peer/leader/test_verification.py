@@ -121,3 +121,21 @@ def test_losses_and_pauses_at_any_moment_lose_nothing(seed):
         job.perform(steer(simulation.now))
     assert (job.finish(), job.leader.state) == (RIGHT, JobState.COMPLETED)
     assert job.blocked <= {"b"}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_random_yes_or_no_is_recognised_although_most_runs_agree(seed):
+    rng = random.Random(seed)
+
+    def hit(_):
+        return int(rng.random() < 0.785)
+
+    job = start(lender(hit), home=hit)
+    job.finish()
+    assert (job.blocked, totals(job)["discarded"]) == (set(), 0)
+
+
+def test_sampling_continues_after_items_that_vary():
+    calls = itertools.count()
+    job = start(lender(lambda _: -1), home=lambda item: square(item) if item >= 20 else next(calls))
+    assert job.finish()[20:] == RIGHT[20:]

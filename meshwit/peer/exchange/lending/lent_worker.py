@@ -48,6 +48,7 @@ from meshwit.plugins.programs.versions import unmet_programs
 from meshwit.system import SYSTEM
 from meshwit.system.sandbox.policy import search_path
 
+SHARED_BUFFERS_MAX: Final = 64
 BORROWERS_MAX: Final = 8
 """Devices with open steps. A further one replaces the last in line, if it ranks higher."""
 BORROWER_STEPS_MAX: Final = 64
@@ -113,7 +114,7 @@ class LentWorker(WorkerService):
         """Handle a message of a borrower that the terms admit."""
         peer = route.outsider.id
         if isinstance(message, OpenStep):
-            if not self._admit(route):
+            if not (self._may_map(message) and self._admit(route)):
                 decline(route, message)
                 return
             message = self._restricted(message, route.outsider.party)
@@ -159,6 +160,12 @@ class LentWorker(WorkerService):
 
     def _steps_of(self, peer: PeerId) -> list[HostedStep]:
         return [step for step in self.host.slot_grants.hosted() if step.leader == peer]
+
+    def _may_map(self, opened: OpenStep) -> bool:
+        """Each shared buffer takes a descriptor and memory in the peer, even if all name one blob."""
+        steps = [opened, *(step.opened for step in self.host.slot_grants.hosted())]
+        sizes = [size for each in steps for _, size in each.shared.values()]
+        return len(sizes) <= SHARED_BUFFERS_MAX and sum(sizes) <= self._terms.memory_bytes
 
     def _admit(self, route: OutsideRoute) -> bool:
         peer, steps = route.outsider.id, Counter(step.leader for step in self.host.slot_grants.hosted())

@@ -35,6 +35,7 @@ class Loan:
         held: results that were not sampled, with their shapes, by item.
         shapes: those of all its results so far.
         matched, varied: sampled results that were right, or whose item gave different results at home.
+        confirming_s: time spent on mismatches since the last item that varied.
         unreported: the counts of `events.Borrowed` since the last one.
         own_s: time that each member took for the sampled items.
     """
@@ -48,6 +49,7 @@ class Loan:
     failed: int = 0
     matched: int = 0
     varied: int = 0
+    confirming_s: float = 0.0
     unreported: Counter[str] = field(default_factory=Counter)
     own_s: dict[PeerId, float] = field(default_factory=dict)
 

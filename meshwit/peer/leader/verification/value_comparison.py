@@ -80,11 +80,11 @@ class RunComparison(ValueComparison):
             return None
         reply, _, row = _read_run(value)
         kinds = Counter(
-            (each.kind, each.mode & 0o100, bool(_UNUSUAL_PATH.search(path)), _extension(path))
+            (each.kind, each.mode, bool(each.modified_ns), each.content is None, _path_shape(path))
             for path, each in reply.changes.items()
         )
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
-        return changes, ValueComparison(self._codec).shape(row)
+        return len(value), changes, ValueComparison(self._codec).shape(row)
 
     def agree(self, own: Any, other: Any) -> bool:
         """See `Comparison`."""
@@ -109,8 +109,9 @@ def with_device(value: Any, name: str) -> Any:
     return mark, row | {"device": name} if isinstance(row, dict) and "device" in row else row, reply
 
 
-def _extension(path: bytes) -> bytes:
-    return posixpath.splitext(path)[1].translate(None, b"0123456789")
+def _path_shape(path: bytes) -> Hashable:
+    extension = posixpath.splitext(path)[1].translate(None, b"0123456789")
+    return extension, path.count(b"/"), bool(_UNUSUAL_PATH.search(path))
 
 
 def _read_run(value: Any) -> tuple[RunReply, object, object]:
@@ -124,7 +125,7 @@ def _read_run(value: Any) -> tuple[RunReply, object, object]:
     bound(reply.stderr)
     changes = {path: (each.kind, bound(each.content)) for path, each in reply.changes.items()}
     if isinstance(row, dict):
-        row = {name: each for name, each in row.items() if name not in _OF_THE_RUN}
+        row = {name: type(each).__name__ if name in _OF_THE_RUN else each for name, each in row.items()}
     return reply, (bound(reply.stdout), changes), row
 
 

@@ -22,16 +22,18 @@ from meshwit.peer.leader.verification.loans import BorrowingStep, Check, Compari
 from meshwit.peer.leader.verification.sampling import draw, sampling_chance
 from meshwit.peer.sched.ledger import ItemState
 
-CONFIRMING_RUNS: Final = 3
-"""A mismatch is confirmed when this many runs on members agree."""
+CONFIRMING_RUNS_MIN: Final = 3
+CONFIRMING_RUNS_MAX: Final = 200
+CONFIRMING_S: Final = 15.0
+"""A mismatch is confirmed when members agree for this long. A few runs of a random yes or no often agree."""
 MATCHES_MIN: Final = 2
 """Before any result of a loan is used. A lender can predict only the first."""
 VARIED_MIN: Final = 3
-"""With this many samples that vary at home, more would prove nothing."""
+"""This many samples that vary at home take the place of the matches."""
 FAILURES_MAX: Final = 3
 """A lender leaves the step when its failures exceed its results by this many."""
 HELD_BYTES_MAX: Final = 1 << 30
-"""In memory, per loan; the lender then leaves the step."""
+"""In memory, divided among the lenders of a step. One that exceeds its part leaves."""
 PATIENCE_TASKS: Final = 3
 PATIENCE_MIN_S: Final = 30.0
 PATIENCE_UNMEASURED_S: Final = 600.0
@@ -58,6 +60,7 @@ class ResultVerifier:
         self._dispatcher, self._effects, self._elapsed = dispatcher, effects, elapsed
         self._steps: dict[int, BorrowingStep] = {}
         self._records: Counter[str] = Counter()
+        self._names: dict[str, str] = {}
         self._used_unverified: Counter[str] = Counter()
 
     # --- reports ---------------------------------------------------------------------------------------------------
@@ -95,7 +98,7 @@ class ResultVerifier:
         loan.held_bytes += size
         if loan.failed >= loan.received + FAILURES_MAX:
             self._dismiss(run, peer, f"failed {count_text(loan.failed, 'item')}: {error}".removesuffix(": "), now)
-        elif loan.held_bytes > HELD_BYTES_MAX:
+        elif loan.held_bytes > HELD_BYTES_MAX / len(step.loans):
             self._dismiss(run, peer, "has sent as many results as can be held for verification", now)
         return items, seconds
 
@@ -108,8 +111,7 @@ class ResultVerifier:
         lender = loan.lender
         record = max(lender.record, self._records[lender.party])
         self._records[lender.party] = record + 1
-        is_futile = loan.varied >= VARIED_MIN and not loan.matched
-        return lender.verify_all or (not is_futile and draw(lender.secret, run.number, item) < sampling_chance(record))
+        return lender.verify_all or draw(lender.secret, run.number, item) < sampling_chance(record)
 
     def member_reported(
         self, run: StepRun, peer: PeerId, results: Sequence[ItemResult], comparison: Comparison, now: float
@@ -146,14 +148,18 @@ class ResultVerifier:
             step.varies |= varies
             loan.matched += matches
             loan.varied += varies
+            loan.confirming_s = 0.0 if varies else loan.confirming_s
             loan.unreported.update(items=1, verified=matches, not_reproducible=varies)
             loan.own_s[peer] = loan.own_s.get(peer, 0.0) + own.seconds
             return False
         check.first = check.first if check.members else own.value
         check.members.append(peer)
-        if len(check.members) < CONFIRMING_RUNS:
+        loan.confirming_s += own.seconds
+        if (runs := len(check.members)) < (
+            CONFIRMING_RUNS_MAX if loan.confirming_s < CONFIRMING_S else CONFIRMING_RUNS_MIN
+        ):
             return True
-        mismatch = f"sent a result for item {own.number} that differs from {CONFIRMING_RUNS} equal runs in this mesh"
+        mismatch = f"sent a result for item {own.number} that differs from {runs} equal runs in this mesh"
         if not step.varies:
             self._block(loan, f"{step.run.activity}: {mismatch}")
         self.reject(loan.lender.party, mismatch, now, blocked=not step.varies)
@@ -172,6 +178,10 @@ class ResultVerifier:
     def reject(self, party: str, reason: str, now: float, *, blocked: bool = False) -> None:
         """Recompute the unverified results of all devices of a party, and give them no more work."""
         self._dispatcher.drop_party(party, now)
+        if used := self._used_unverified.pop(party, 0):
+            reason += f", after the job had used {count_text(used, 'unverified result')} from it"
+            event = events.Borrowed(self._names[party], reason=reason, blocked=blocked, at=self._elapsed(now))
+            self._effects.append(EmitEvent(event))
         for step in self._steps.values():
             for loan in [each for each in step.loans.values() if each.lender.party == party]:
                 del step.loans[loan.peer]
@@ -244,8 +254,9 @@ class ResultVerifier:
         task_s = min(scheduler.generous_task_s(peer) for peer in run.workers if not is_outsider(peer))
         patience_s = max(PATIENCE_MIN_S, PATIENCE_TASKS * task_s) if task_s else PATIENCE_UNMEASURED_S
         if self._is_due(step.idle_since[0] + patience_s, now):
-            for peer in [each for each in run.workers if is_outsider(each)]:
-                self._dismiss(run, peer, f"was still borrowed when this mesh had been idle for {patience_s:.0f} s", now)
+            step.idle_since = None
+            for peer in busy:
+                self._dismiss(run, peer, f"still had items when this mesh had been idle for {patience_s:.0f} s", now)
 
     def _is_due(self, at: float, now: float) -> bool:
         if at > now:
@@ -281,11 +292,12 @@ class ResultVerifier:
     def _release(self, run: StepRun, loan: Loan, now: float) -> None:
         results = [each for each, _ in loan.held.values()]
         loan.held, loan.held_bytes = {}, 0
+        self._names[loan.lender.party] = loan.lender.name
         self._used_unverified[loan.lender.party] += len(results)
         loan.unreported["items"] += len(results)
         count = loan.unreported["items"]
         own_s = {peer: seconds * count / (loan.matched + loan.varied) for peer, seconds in loan.own_s.items()}
-        self._effects.append(CreditLender(loan.peer, count, own_s, run.settings.resources.cores))
+        self._effects.append(CreditLender(loan.peer, run.number, count, own_s, run.settings.resources.cores))
         self._report(run, loan, now)
         if results:
             self._effects.append(ReleaseResults(run.number, loan.peer, results))
