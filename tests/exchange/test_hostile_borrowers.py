@@ -15,7 +15,7 @@ from meshwit.model.job_options import JobTicket
 from meshwit.peer.blobs import messages as blob_messages
 from meshwit.peer.exchange import job_routes
 from meshwit.peer.protocol.replication import LeaderQuery
-from meshwit.peer.protocol.tasks import HandoverDone, OpenStep, SlotsGranted
+from meshwit.peer.protocol.tasks import HandoverDone, OpenStep, SlotsGranted, StepRefused
 from meshwit.peer.protocol.transfer import Packer
 from meshwit.peer.wire.frames import Channel
 from tests.exchange.borrowers import ITEM, PROGRAMS, constant, invoke, lending_pair
@@ -117,5 +117,18 @@ def test_attack_a_borrower_acts_as_a_member(in_lab):
             await find_lenders(borrower.device, lender)
             (route := borrower.routes.routes[borrower.lender]).send(message)
             await lab.until(lambda old=route: old not in borrower.routes.routes.values(), "the link ends")
+
+    in_lab(test)
+
+
+@pytest.mark.long
+def test_a_step_cannot_map_one_blob_hundreds_of_times(in_lab):
+    async def test(lab):
+        _, borrower = await lending_pair(lab)
+        blob = borrower.engine.blobs.put(bytes(1 << 20))
+        assert await borrower.run(ITEM, 7, shared={0: (blob.hash, blob.size)}) == 7
+        assert isinstance(
+            await borrower.run(ITEM, shared=dict.fromkeys(range(400), (blob.hash, blob.size))), StepRefused
+        )
 
     in_lab(test)
