@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
@@ -30,7 +31,7 @@ class BorrowedWork:
     def lines(self) -> Iterator[str]:
         """The report."""
         if self._borrows and not self.lenders:
-            yield "no borrowed results were used; `meshwit exchange search` lists the offers"
+            yield "no borrowed results were used"
         for total in self.lenders.values():
             yield from borrowed_lines(Borrowed(**total, at=0.0))
 
@@ -38,14 +39,15 @@ class BorrowedWork:
 def borrowed_lines(event: Borrowed) -> Iterator[str]:
     """Describe the results of one lender."""
     name, share = one_line(event.lender, 80), 100 * event.verified / max(1, event.items)
-    yield f"borrowed {count_text(event.items, 'item')} from {name}; {event.verified:,} verified ({share:.0f} %)"
+    items = count_text(event.items, "item")
+    yield f"borrowed {items} from {name}; {event.verified:,} verified by a run in this mesh ({share:.0f} %)"
     if event.not_reproducible:
         sampled = count_text(event.not_reproducible, "sampled item")
         yield f"  not reproducible: {sampled} gave different results in this mesh too, so such results go unchecked"
     if event.reason:
         yield f"  it {one_line(event.reason, 300)}; {count_text(event.discarded, 'result')} discarded and recomputed"
     if event.blocked:
-        yield "  it is blocked; `meshwit exchange unblock` undoes that"
+        yield f"  it is blocked; to undo that: meshwit exchange unblock {shlex.quote(name)}"
 
 
 def file_lines(files: Iterable[object], verb: str = "would leave the mesh") -> Iterator[str]:

@@ -78,7 +78,7 @@ def _balance_table(balances: list[CreditBalance]) -> list[str]:
     cells = [
         (
             each.name,
-            *(f"{one:,.3f}" for one in (each.lent_hours, each.borrowed_hours, each.balance_hours, each.metered_hours)),
+            *(f"{one:z,.3f}" for one in (each.lent_hours, each.borrowed_hours, each.balance_hours, each.metered_hours)),
         )
         for each in balances
     ]

@@ -1,5 +1,6 @@
 """When a lender's result counts as equal to a member's."""
 
+import gzip
 import io
 import math
 import zipfile
@@ -30,6 +31,11 @@ VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
 def test_only_floating_point_numbers_have_a_tolerance(own, close, wrong):
     assert VALUES.agree(own, close)
     assert not VALUES.agree(own, wrong)
+
+
+def test_the_time_in_a_gzip_file_is_ignored():
+    assert VALUES.agree(gzip.compress(b"a", mtime=1), gzip.compress(b"a", mtime=2))
+    assert not VALUES.agree(gzip.compress(b"a", mtime=1), gzip.compress(b"b", mtime=1))
 
 
 def png(pixels, _file):

@@ -32,6 +32,7 @@ BLOCK_PIXELS: Final = 8
 _DECIMAL: Final = re.compile(rb"((?<![\d.])[-+]?\d{1,40}\.\d{1,40}(?:[eE][-+]?\d{1,3})?)")
 _IMAGE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|II\*\0|MM\0\*|RIFF....WEBP|BM....\0\0\0\0", re.DOTALL)
 _EXR: Final = b"v/1\x01"
+_GZIP: Final = b"\x1f\x8b"
 _ZIP: Final = b"PK\x03\x04"
 
 
@@ -42,6 +43,8 @@ def contents_agree(own: bytes, other: bytes) -> bool:
     try:
         if own.startswith(_ZIP):
             return _archives_agree(own, other)
+        if own.startswith(_GZIP):
+            return own[:4] + own[8:] == other[:4] + other[8:]  # without the time
         if own.startswith(_EXR):
             return _layers_agree(own, other)
         if _IMAGE.match(own):

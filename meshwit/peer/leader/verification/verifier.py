@@ -159,9 +159,10 @@ class ResultVerifier:
             CONFIRMING_RUNS_MAX if loan.confirming_s < CONFIRMING_S else CONFIRMING_RUNS_MIN
         ):
             return True
-        mismatch = f"sent a result for item {own.number} that differs from {runs} equal runs in this mesh"
+        devices = count_text(len(set(check.members)), "device")
+        mismatch = f"sent a result for item {own.number} that differs from {runs} equal runs on {devices} of this mesh"
         if not step.varies:
-            self._block(loan, f"{step.run.activity}: {mismatch}")
+            self._block(loan, mismatch)
         self.reject(loan.lender.party, mismatch, now, blocked=not step.varies)
         return False
 
