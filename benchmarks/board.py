@@ -1,7 +1,7 @@
 """How long a board with 10,000 signed offers takes to answer a search: `python -m benchmarks.board`.
 
 The board is a real peer. Its posters are simulated: their offers are verified and stored, but they hold no connections.
-One network has 9,000 of them. A search crosses TLS on loopback, and its time includes verifying the results.
+One network has 9,000 of them. A search uses TLS on loopback, and its time includes verifying the results.
 """
 
 from __future__ import annotations

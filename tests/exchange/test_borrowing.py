@@ -152,7 +152,7 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
                 process.suspend()
                 stack.callback(subprocess.run, ["sh", "-c", f"kill -CONT {process.pid}"])
             render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
-            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 2)):
+            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 2 - 3)):  # without the sample
                 wait_for(lambda: borrowed() >= after, "borrowed frames", patience_s=300)  # noqa: B023
                 assert render.poll() is None
                 victim.kill()

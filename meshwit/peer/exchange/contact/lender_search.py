@@ -90,7 +90,7 @@ class LenderSearch:
     def _select(self, found: list[Posting]) -> list[Posting]:
         """Fill the free places. Lenders that failed come last, and those without slots hold no place.
 
-        As many places again are kept for networks without a lender, so that whoever posts first cannot take all.
+        As many places again are kept for networks without a lender, so that the first poster cannot take all.
         """
         partners, boards = self._settings.partners, self._settings.boards
         chosen = {device: each for device, each in self._links.linked.items() if each.is_chosen}
