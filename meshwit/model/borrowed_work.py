@@ -45,7 +45,7 @@ def borrowed_lines(event: Borrowed) -> Iterator[str]:
         sampled = count_text(event.not_reproducible, "sampled item")
         yield f"  not reproducible: {sampled} gave different results in this mesh too, so such results go unchecked"
     if event.reason:
-        yield f"  it {one_line(event.reason, 300)}; {count_text(event.discarded, 'result')} discarded and recomputed"
+        yield f"  it {one_line(event.reason, 400)}; {count_text(event.discarded, 'result')} discarded and recomputed"
     if event.blocked:
         yield f"  it is blocked; to undo that: meshwit exchange unblock {shlex.quote(name)}"
 

@@ -120,7 +120,7 @@ def test_attack_a_lender_that_plants_one_file_is_blocked_and_its_work_recomputed
     borrower = partners[0]
     prepare(tmp_path, "if [ $(cd; echo >> runs; wc -l < runs) = 9 ]; then echo > conftest.py; fi")
     outcome, report = finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))
-    assert "it is blocked" in report, report
+    assert "it is blocked" in report and "'conftest.py' is extra" in report, report
     [total] = json.loads(outcome)["borrowed"]
     assert total["blocked"] and total["discarded"] == total["items"] - total["verified"] > 0
     assert outputs(tmp_path) == INPUTS and not (tmp_path / "conftest.py").exists()

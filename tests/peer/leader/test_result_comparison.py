@@ -29,13 +29,13 @@ VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
     ],
 )
 def test_only_floating_point_numbers_have_a_tolerance(own, close, wrong):
-    assert VALUES.agree(own, close)
-    assert not VALUES.agree(own, wrong)
+    assert not VALUES.difference(own, close)
+    assert VALUES.difference(own, wrong)
 
 
 def test_the_time_in_a_gzip_file_is_ignored():
-    assert VALUES.agree(gzip.compress(b"a", mtime=1), gzip.compress(b"a", mtime=2))
-    assert not VALUES.agree(gzip.compress(b"a", mtime=1), gzip.compress(b"b", mtime=1))
+    assert not VALUES.difference(gzip.compress(b"a", mtime=1), gzip.compress(b"a", mtime=2))
+    assert VALUES.difference(gzip.compress(b"a", mtime=1), gzip.compress(b"b", mtime=1))
 
 
 def png(pixels, _file):
@@ -61,10 +61,10 @@ def test_images_may_differ_by_noise_but_not_by_a_mark(encode, tmp_path):
     pixels = rng.uniform(0.2, 0.6, (90, 160, 3))
     marked, own = pixels.copy(), encode(pixels, file)
     marked[40:44, 40:44] = 1
-    assert VALUES.agree(own, encode(pixels + rng.normal(0, 0.005, pixels.shape), file))
+    assert not VALUES.difference(own, encode(pixels + rng.normal(0, 0.005, pixels.shape), file))
     for other in (marked, pixels + 0.02, pixels[:-1]):
-        assert not VALUES.agree(own, encode(other, file))
-    assert not VALUES.agree(own, own[:200])
+        assert VALUES.difference(own, encode(other, file))
+    assert VALUES.difference(own, own[:200])
 
 
 def run(path=b"1.txt", content=b"a", kind=EntryKind.FILE, mode=0o644, **fields):
@@ -72,8 +72,8 @@ def run(path=b"1.txt", content=b"a", kind=EntryKind.FILE, mode=0o644, **fields):
 
 
 def test_runs_are_compared_by_their_output_and_files():
-    assert RUNS.agree(run(), run(seconds=3, device="other", stderr=b"24 fps"))
-    assert not any(RUNS.agree(run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
+    assert not RUNS.difference(run(), run(seconds=3, device="other", stderr=b"24 fps"))
+    assert all(RUNS.difference(run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
 
 
 def test_an_unusual_change_has_another_shape():
@@ -106,3 +106,13 @@ def test_a_few_bytes_of_a_lender_cannot_stand_for_many():
         assert len(codec.decode(*encoded)) == 2
         with pytest.raises(CodecError):
             codec.decode(*encoded, bounded=True)
+
+
+def test_a_difference_says_where_it_is():
+    own, other = (run(stdout=b"." * 1000 + host) for host in (b"north\n", b"\x1b[2J"))
+    assert RUNS.difference(own, other) == f"in 'stdout', '{'.' * 24}\\x1b[2J' instead of '{'.' * 24}north\\n'"
+    assert RUNS.difference(run(b"a.txt"), run(b"b.txt")) == "'a.txt' is missing"
+    assert RUNS.difference(run(b"a.bin", content=b"\0"), run(b"a.bin")) == "in 'a.bin', the content differs"
+    assert VALUES.difference([{"drag": 1.5}], [{"drag": 2.0}]) == "in 'drag', 2.0 instead of 1.5"
+    assert VALUES.difference([1, 2], [1]) == "1 value instead of 2"
+    assert VALUES.difference(1, 10**5000) == "the content differs"

@@ -23,8 +23,8 @@ class Comparison(Protocol):
     def shape(self, value: Any) -> Hashable:
         """What kind of result a value is, whatever its item; None for one that reports a failure."""
 
-    def agree(self, own: Any, other: Any) -> bool:
-        """True if the values are equal within the tolerances. Raises IncomparableError."""
+    def difference(self, own: Any, other: Any) -> str:
+        """Where the values first differ; empty if they are equal within the tolerances. Raises IncomparableError."""
 
 
 @dataclass(eq=False)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import math
+import operator
 import posixpath
 import re
 from collections import Counter
@@ -14,6 +16,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.codec import Codec
 from meshwit.lazy import lazy_module
+from meshwit.model.display_text import count_text
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError
 from meshwit.programs.messages import Content, RunReply, StoredContent, unpack
@@ -25,6 +28,7 @@ else:
 
 TOLERANCES: Final = {2: 1e-2, 4: 1e-4, 8: 1e-9}
 """Relative, by the bytes of a floating-point number."""
+EXCERPT_CHARS: Final = 48
 _UNUSUAL_PATH: Final = re.compile(rb"(^|/)([./]|$)|[\\:\0]")
 _OF_THE_RUN: Final = ("seconds", "device", "stderr")
 """Entries in the row of a program that differ from run to run."""
@@ -45,26 +49,35 @@ class ValueComparison:
         wire = self._codec.registered(type(value))
         return (wire.tag, self.shape(wire.encode(value))) if wire else type(value).__name__
 
-    def agree(self, own: Any, other: Any) -> bool:
+    def difference(self, own: Any, other: Any) -> str:
         """See `Comparison`."""
-        return self._equal(own, other)
+        return self._first_difference(own, other)
+
+    def _first_difference(self, own: Any, other: Any) -> str:
+        if type(own) is type(other) and not isinstance(own, Blob):
+            if isinstance(own, list | tuple) and len(own) == len(other):
+                return next(filter(None, map(self._first_difference, own, other)), "")
+            if isinstance(own, dict):
+                for key in own | other:
+                    if key not in own or key not in other:
+                        return f"{_excerpt(key)} is {'missing' if key in own else 'extra'}"
+                    if found := self._first_difference(own[key], other[key]):
+                        return f"in {_excerpt(key)}, {found}"
+                return ""
+            if wire := self._codec.registered(type(own)):
+                return self._first_difference(wire.encode(own), wire.encode(other))
+        return "" if self._equal(own, other) else _contrast(own, other)
 
     def _equal(self, own: Any, other: Any) -> bool:
         if isinstance(own, Blob | bytes) and isinstance(other, Blob | bytes):
             return own == other or _files_agree(own, other)
-        if type(own) is not type(other):
+        if type(own) is not type(other) or isinstance(own, list | tuple):
             return False
         if isinstance(own, float):
             is_close = math.isclose(own, other, rel_tol=TOLERANCES[8], abs_tol=1e-12)
             return is_close or (math.isnan(own) and math.isnan(other))
         if isinstance(own, str):
             return own == other or contents_agree(own.encode(), other.encode())
-        if isinstance(own, list | tuple):
-            return len(own) == len(other) and all(map(self._equal, own, other))
-        if isinstance(own, dict):
-            return own.keys() == other.keys() and all(self._equal(own[key], other[key]) for key in own)
-        if wire := self._codec.registered(type(own)):
-            return self._equal(wire.encode(own), wire.encode(other))
         if hasattr(own, "dtype"):
             return _arrays_agree(np.asarray(own), np.asarray(other))
         return own == other if isinstance(own, int) else self._codec.encode(own) == self._codec.encode(other)
@@ -86,9 +99,9 @@ class RunComparison(ValueComparison):
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
         return len(value), changes, ValueComparison(self._codec).shape(row)
 
-    def agree(self, own: Any, other: Any) -> bool:
+    def difference(self, own: Any, other: Any) -> str:
         """See `Comparison`."""
-        return self._equal(_read_run(own)[1:], _read_run(other)[1:])
+        return self._first_difference(_read_run(own)[1:], _read_run(other)[1:])
 
 
 def run_failure(value: Any) -> str:
@@ -126,7 +139,28 @@ def _read_run(value: Any) -> tuple[RunReply, object, object]:
     changes = {path: (each.kind, bound(each.content)) for path, each in reply.changes.items()}
     if isinstance(row, dict):
         row = {name: type(each).__name__ if name in _OF_THE_RUN else each for name, each in row.items()}
-    return reply, (bound(reply.stdout), changes), row
+    return reply, ({"stdout": bound(reply.stdout)}, changes), row
+
+
+def _contrast(own: Any, other: Any) -> str:
+    """Describe two unequal values; strings from just before their first difference."""
+    if type(own) is not type(other):
+        return "the type or size differs"
+    if isinstance(own, list | tuple):
+        return f"{count_text(len(other), 'value')} instead of {len(own):,}"
+    if isinstance(own, float) or (isinstance(own, int) and max(abs(own), abs(other)) < 10**EXCERPT_CHARS):
+        return f"{other} instead of {own}"
+    if isinstance(own, str) or (isinstance(own, bytes) and b"\0" not in own):
+        same = next(itertools.compress(itertools.count(), map(operator.ne, own, other)), min(len(own), len(other)))
+        start = max(0, same - EXCERPT_CHARS // 2)
+        return f"{_excerpt(other[start:])} instead of {_excerpt(own[start:])}"
+    return "the content differs"
+
+
+def _excerpt(value: object) -> str:
+    if isinstance(value, bytes):
+        value = value[: 4 * EXCERPT_CHARS].decode(errors="replace")
+    return repr(value[:EXCERPT_CHARS]) if isinstance(value, str) else "an entry"
 
 
 def _files_agree(*files: Blob | bytes) -> bool:

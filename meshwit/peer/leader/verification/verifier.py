@@ -137,19 +137,19 @@ class ResultVerifier:
         if shape is None:
             return False
         try:
-            varies = bool(check.members) and not comparison.agree(check.first, own.value)
-            matches = not varies and comparison.agree(own.value, check.claimed)
+            varies = bool(check.members and comparison.difference(check.first, own.value))
+            difference = "" if varies else comparison.difference(own.value, check.claimed)
         except IncomparableError as reason:
             self.reject(loan.lender.party, f"sent results that cannot be compared: {reason}", now)
             return False
-        if matches or varies:
+        if not difference:
             del step.checks[own.number]
             step.own_shapes.add(shape)
             step.varies |= varies
-            loan.matched += matches
+            loan.matched += not varies
             loan.varied += varies
             loan.confirming_s = 0.0 if varies else loan.confirming_s
-            loan.unreported.update(items=1, verified=matches, not_reproducible=varies)
+            loan.unreported.update(items=1, verified=not varies, not_reproducible=varies)
             loan.own_s[peer] = loan.own_s.get(peer, 0.0) + own.seconds
             return False
         check.first = check.first if check.members else own.value
@@ -162,8 +162,8 @@ class ResultVerifier:
         devices = count_text(len(set(check.members)), "device")
         mismatch = f"sent a result for item {own.number} that differs from {runs} equal runs on {devices} of this mesh"
         if not step.varies:
-            self._block(loan, mismatch)
-        self.reject(loan.lender.party, mismatch, now, blocked=not step.varies)
+            self._block(loan, mismatch)  # all members can read this reason, so it quotes no result
+        self.reject(loan.lender.party, f"{mismatch} ({difference})", now, blocked=not step.varies)
         return False
 
     # --- consequences ----------------------------------------------------------------------------------------------
