@@ -45,7 +45,9 @@ async def command(device, *words, code=0) -> str:
     return (errors if code else output).decode()
 
 
-def test_a_stop_ends_the_tasks_and_deletes_the_files(in_lab):
+def test_a_stop_ends_the_tasks_and_deletes_the_files(in_lab, caplog):
+    caplog.set_level("INFO", "meshwit.peer.exchange.lending")
+
     async def test(lab):
         lender, borrower = await lending_pair(lab, kinds=PROGRAMS)
         blob = borrower.engine.blobs.put(os.urandom(600_000))
@@ -60,6 +62,7 @@ def test_a_stop_ends_the_tasks_and_deletes_the_files(in_lab):
         assert not sleepers() and not stored(lender, borrower)
         assert list((await borrower.take(step, ItemsReturned))[0].items.numbers) == [1, 2]
         assert "stopped" in (await borrower.outcome(step)).why
+        assert caplog.text.count("runs tasks for the borrower") == caplog.text.count("no more tasks of the") == 1
         assert "does not lend" in (await borrower.run(ITEM)).why
 
     in_lab(test)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import Callable, Sequence
 from datetime import datetime
@@ -34,6 +35,8 @@ from meshwit.system import SYSTEM
 
 QUIET_S: Final = 3.0
 """Lending resumes this long after the mesh's last task. Lower: tasks are started and killed between a job's steps."""
+
+_log = logging.getLogger(__name__)
 
 
 class Lender:
@@ -76,6 +79,7 @@ class Lender:
         self._needed_at = -math.inf
         self._is_in_use = self._is_closed = False
         self._note = ""
+        self._served: set[str] = set()
         self._changed = asyncio.Event()
         routes.from_borrower = self._received
         contacts.on_unlink.append(self._unlinked)
@@ -211,6 +215,12 @@ class Lender:
         weight = (self._score() or REFERENCE_SCORE) / REFERENCE_SCORE / self._cores
         for party, (ticket, slot_s) in worker.meter.take(self._loop.time()).items() if worker.meter else ():
             self._credit.meter(ticket.device, party, slot_s * weight)
+            if party not in self._served:
+                self._served.add(party)
+                _log.info("runs tasks for the borrower %s", self._contacts.name_of(party))
+        for party in self._served - {step.opened.job for step in worker.host.slot_grants.hosted()}:
+            self._served.remove(party)
+            _log.info("has no more tasks of the borrower %s", self._contacts.name_of(party))
 
     def _received(self, route: OutsideRoute, message: ToPeer, buffers: Sequence[Buffer]) -> None:
         if self._worker is None or not self._contacts.may_borrow(route.outsider):
