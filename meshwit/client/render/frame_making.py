@@ -21,6 +21,7 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.result_files import write_blob
 from meshwit.client.render.scene_finding import first_line, result_of
 from meshwit.client.task_errors import TaskError
+from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.frame_paths import FramePaths, RenderedFrames
 from meshwit.plugins.blender.installations import close_blender
@@ -177,7 +178,7 @@ class RenderRun:
                 "run the command again to retry them",
                 ExitCode.FAILED,
             )
-        console.say(f"{len(wanted):,} frames in {duration_text(time.monotonic() - began)}")
+        console.say(f"{count_text(len(wanted), 'frame')} in {duration_text(time.monotonic() - began)}")
         return list(shots.values())
 
     def _whole(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
