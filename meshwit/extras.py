@@ -6,7 +6,7 @@ the name does not belong to this project.
 
 from typing import Final
 
-_MEDIA: Final = ("pillow>=11.1", "pillow-heif>=1", "av>=18")
+_MEDIA: Final = ("pillow>=11.1", "pillow-heif>=1", "av>=18", "openexr>=3.5")
 EXTRAS: Final = {
     "matrices": ("scipy>=1.13",),
     "tables": ("python-calamine>=0.4", "xlsxwriter>=3.2"),

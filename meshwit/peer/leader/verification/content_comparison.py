@@ -12,6 +12,7 @@ import re
 import zipfile
 from typing import TYPE_CHECKING, Any, Final
 
+from meshwit.extras import install_command
 from meshwit.lazy import lazy_module
 from meshwit.peer.leader.verification.loans import IncomparableError
 
@@ -50,7 +51,7 @@ def contents_agree(own: bytes, other: bytes) -> bool:
         if _IMAGE.match(own):
             return _images_agree(own, other)
     except ImportError as missing:
-        raise IncomparableError(f"images need {missing.name}: pip install 'meshwit[media]'") from None
+        raise IncomparableError(f"images need {missing.name}: {install_command('media')}") from None
     except IncomparableError:
         raise
     except Exception:  # decoders raise anything for a damaged file
