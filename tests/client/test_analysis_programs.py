@@ -207,7 +207,7 @@ TAKEN_BEFORE = """
 import importlib, logging, pathlib
 told = []
 logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
-pathlib.Path("commands/top.py").write_text("from helpers import count")
+pathlib.Path("top.py").write_text("from helpers import count")
 import helpers, top
 list(meshwit.map(abs, [1]))
 pathlib.Path("helpers.py").write_text("def count(*_): return 22")

@@ -332,7 +332,8 @@ def test_an_interrupted_job_names_the_inputs_that_others_have_changed(device, tm
     device.tell("up", "--background")
     try:
         wait_for(lambda: device.job(job).get("state") == "completed", "it has gone on")
-        assert {*re.findall(r'"(\w+\.txt)"[^"]* since', device.run("result", job).stderr)} == {*edited}
+        report = device.run("result", job).stderr
+        assert {*re.findall(r'"(\w+\.txt)"[^"]* (?:since|was added)', report)} == {*edited}
     finally:
         device.tell("down")
 
