@@ -36,9 +36,10 @@ async def second_device(lab, first, name):
     device = await lab.device(name).up(invite=(await first.peer.invite("token", 1.0, True)).text, mine=True, **OPTIONS)
 
     def is_known(at) -> bool:
-        return at.peer.parts.policy.person_of(device.id) == at.peer.parts.policy.person_of(first.id)
+        person_of = at.peer.parts.policy.person_of
+        return person_of(device.id) == person_of(first.id) and name in (each.name for each in at.peer.peers())
 
-    await lab.until(lambda: all(is_known(each) for each in lab.devices if each.runs), "all know its owner")
+    await lab.until(lambda: all(is_known(each) for each in lab.devices if each.runs), "all know its name and owner")
     return device
 
 
