@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from meshwit.model.ids import PeerId, short
-from meshwit.peer.control.api import PeerView
+from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.views import begins_name
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile
 from meshwit.peer.rates.activity_rates import Unit, rate_text
@@ -51,6 +51,20 @@ def peer_views(known_peers: Iterable[KnownPeer], own_version: str) -> list[PeerV
     own = next((one.member.controllers for one in peers if one.me and one.member), {})
     views = [_view(one, working.get(one.id, 0.0) / total if total else 0.0, own_version, own) for one in peers]
     return sorted(views, key=lambda view: (not view.me, STATE_ORDER.index(view.state), -view.score, view.name, view.id))
+
+
+def own_device(name: str, peers: list[PeerView], action: str) -> PeerView:
+    """The named device, for an action that only its owner may take. Raises PeerError."""
+    if len(found := named(name, peers)) != 1:
+        raise PeerError(f"{len(found) or 'no'} devices are named {name}", own_devices_hint(peers))
+    if not found[0].own:
+        raise PeerError(f"only the owner of {found[0].name} may {action}", own_devices_hint(peers))
+    return found[0]
+
+
+def own_devices_hint(peers: list[PeerView]) -> str:
+    """The hint of an error that lists the user's devices."""
+    return f"yours: {', '.join(each.name for each in peers if each.own)}"
 
 
 def named(name: str, peers: Iterable[PeerView]) -> list[PeerView]:

@@ -17,7 +17,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.views import DeviceLimits, DeviceLimitsView
-from meshwit.peer.mesh.peer_views import named
+from meshwit.peer.mesh.peer_views import own_device
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.working_hours import WorkingHours
 
@@ -62,13 +62,8 @@ class OwnerLimits:
     async def change(self, name: str, asked: DeviceLimits) -> DeviceLimitsView:
         """Change the limits of one of the owner's devices; an empty name means this one. Raises PeerError."""
         peers = self._peers()
-        found = named(name, peers) if name else peers[:1]
-        if len(found) != 1:
-            yours = ", ".join(each.name for each in peers if each.own)
-            raise PeerError(f"{len(found) or 'no'} devices are named {name}", f"yours: {yours}")
-        peer, device = found[0], PeerId(found[0].id)
-        if not peer.own:
-            raise PeerError(f"only the owner of {peer.name} may set its limits")
+        peer = own_device(name or peers[0].id, peers, "set its limits")
+        device = PeerId(peer.id)
         if device not in self._policy.devices:
             raise PeerError(f"{peer.name} has an older release, which has no such limits")
         if error := _limits_error(asked):

@@ -19,7 +19,7 @@ from meshwit.model.ids import PeerId
 from meshwit.model.lending import MBIT_MIN, SPACE_BYTES_MIN, LendingChange, LendingTerms, LendingView
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.peer.mesh.peer_views import named
+from meshwit.peer.mesh.peer_views import own_device, own_devices_hint
 from meshwit.peer.people.working_hours import WorkingHours
 
 KIND: Final = "lend"
@@ -88,14 +88,7 @@ class TermsBook:
 def select_devices(asked: LendingChange, peers: list[PeerView]) -> list[PeerView]:
     """The owner's devices that a change is for; `peers` begins with this one. Raises PeerError."""
     own = [each for each in peers if each.own]
-    yours = f"yours: {', '.join(each.name for each in own)}"
-    chosen = {}
-    for name in asked.names:
-        if len(found := named(name, peers)) != 1:
-            raise PeerError(f"{len(found) or 'no'} devices are named {name}", yours)
-        if not found[0].own:
-            raise PeerError(f"only the owner of {found[0].name} may lend it", yours)
-        chosen[found[0].id] = found[0]
+    chosen = {each.id: each for each in (own_device(name, peers, "lend it") for name in asked.names)}
     if asked.where is None:
         return list(chosen.values()) or peers[:1]
     try:
@@ -104,7 +97,7 @@ def select_devices(asked: LendingChange, peers: list[PeerView]) -> list[PeerView
         raise PeerError(str(error)) from None
     if meeting := [each for each in chosen.values() or own if requirement.met_by(each.capabilities)]:
         return meeting
-    raise PeerError(f"none of your devices meets `{asked.where}`", yours)
+    raise PeerError(f"none of your devices meets `{asked.where}`", own_devices_hint(peers))
 
 
 def _terms_error(terms: LendingTerms) -> str:
