@@ -67,7 +67,9 @@ async def open_tcp(
                     del attempts[attempt]
                     winner = result, address
     finally:
-        await _call_off(attempts)
+        for attempt in attempts:  # not awaited, since a cancellation here would leave the winner open
+            attempt.cancel()
+            attempt.add_done_callback(_close_unused)
     if winner is not None:
         return winner
     if deadline is not None:
@@ -81,13 +83,9 @@ def pick_failure(failures: Iterable[LinkError]) -> LinkError:
     return ranked[0] if ranked else LinkError("unreachable", "no address of the peer is known")
 
 
-async def _call_off(attempts: Iterable[asyncio.Task[socket.socket | LinkError]]) -> None:
-    rest = list(attempts)
-    for attempt in rest:
-        attempt.cancel()
-    for result in await asyncio.gather(*rest, return_exceptions=True):
-        if isinstance(result, socket.socket):
-            result.close()
+def _close_unused(attempt: asyncio.Task[socket.socket | LinkError]) -> None:
+    if not (attempt.cancelled() or attempt.exception()) and isinstance(result := attempt.result(), socket.socket):
+        result.close()
 
 
 async def _attempt(address: Address) -> socket.socket | LinkError:
