@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import atexit
 import os
+import shutil
+import tempfile
+import uuid
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-NO_HOME = Path(__file__).parent / "no-home"
-"""A folder that is never made: commands must not meet a peer of whoever runs the tests."""
+NO_HOME = Path(tempfile.gettempdir()) / f"meshwit-tests-{uuid.uuid4().hex[:12]}"
+"""An unused home, so that commands do not find a peer of the person who runs the tests. Some commands create it."""
+atexit.register(shutil.rmtree, NO_HOME, ignore_errors=True)
 
 
 def environment() -> dict[str, str]:
