@@ -94,9 +94,10 @@ FLOORS |= {
 FLOORS["meshwit.peer.sched"] = SHARED
 FLOORS["meshwit.peer.exec"] |= {"meshwit.pycall.pickling", "meshwit.pycall.worker"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
-FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench"}
+FLOORS["meshwit.workspace"] = SHARED
+FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench", "meshwit.workspace"}
 for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader", "meshwit.peer.control"):
-    FLOORS[name] = FLOORS[name] | {"meshwit.programs"}
+    FLOORS[name] = FLOORS[name] | {"meshwit.programs", "meshwit.workspace"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
 FLOORS["meshwit.environments"] = SHARED | {"meshwit.bench"}
 for name in ("peer", "peer.exec", "peer.leader", "peer.protocol", "peer.worker", "plugins"):

@@ -15,12 +15,13 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.model.activity_warnings import ActivityWarning
-from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds, function_variable
-from meshwit.programs.messages import ContentPacker, EntryKind, Packed, PathEntry, RunReply, RunRequest, pack, unpack
-from meshwit.programs.paths import shown
-from meshwit.programs.snapshots import FolderSnapshot, FolderView, NotPortableError
+from meshwit.programs.messages import Packed, RunReply, RunRequest, pack, unpack
 from meshwit.system import SYSTEM
+from meshwit.workspace.changes import ChangeSet
+from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry
+from meshwit.workspace.paths import shown
+from meshwit.workspace.snapshots import FolderSnapshot, FolderView, NotPortableError
 
 NOT_APPLIED: Final = "its changes were not applied"
 _CHANGES_OUTPUT: Final = re.compile(r"LANG|LC_\w+|TZ")

@@ -16,11 +16,11 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.blob import BlobSource, size_text
-from meshwit.programs.changes import ChangeSet
 from meshwit.programs.command_needs import CommandNeeds
-from meshwit.programs.messages import ContentPacker, Entries, EntryKind, StoredContent
-from meshwit.programs.paths import below, shown
-from meshwit.programs.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
+from meshwit.workspace.changes import ChangeSet
+from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.workspace.paths import below, shown
+from meshwit.workspace.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 
 SENT_BYTES_MAX: Final = 2 * 10**9
 """For one access. A call that needs more runs where the data is."""

@@ -9,7 +9,8 @@ from decimal import Decimal
 from typing import Any, Final
 
 from meshwit.blob import BlobSource
-from meshwit.programs.messages import Content, RunReply, content_size, open_content
+from meshwit.programs.messages import RunReply
+from meshwit.workspace.entries import Content, content_size, open_content
 
 RANGE_VALUES_MAX: Final = 1_000_000
 SEARCHED_BYTES: Final = 16_000_000

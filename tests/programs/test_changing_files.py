@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.programs.folder_listing import staging_name
 from meshwit.programs.served_folder import Describe, ServedFolder
-from meshwit.programs.workspace import Workspace
 from meshwit.pycall.worker.folder_mirror import FolderMirror
+from meshwit.workspace.copies import Workspace
+from meshwit.workspace.folder_listing import staging_name
 
 
 def moments(change):

@@ -11,10 +11,12 @@ from hypothesis import strategies as st
 
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
-from meshwit.programs.execution import RunHost, execute
-from meshwit.programs.messages import EntryKind, PathEntry, RunReply, StoredContent, pack
+from meshwit.programs.execution import execute
+from meshwit.programs.messages import RunReply, pack
+from meshwit.programs.run_host import RunHost
 from meshwit.programs.served_folder import Describe, ServedFolder
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.entries import EntryKind, PathEntry, StoredContent
 from tests.programs.hosts import Shell
 
 pytestmark = pytest.mark.skipif(os.name != "posix" or not shutil.which("bash"), reason="needs bash")

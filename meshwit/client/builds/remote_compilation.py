@@ -19,8 +19,9 @@ from typing import Final
 
 from meshwit.blob import BlobSource
 from meshwit.client.builds.compiler_arguments import Compilation, UnusualCommandError
-from meshwit.programs.execution import probe_output
-from meshwit.programs.messages import ContentPacker, EntryKind, Packed, PathEntry, RunRequest, pack
+from meshwit.programs.messages import Packed, RunRequest, pack
+from meshwit.programs.run_host import probe_output
+from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry
 
 OBJECT: Final = b"meshwit-object.o"
 _FORWARDED: Final = re.compile(r"LANG|LC_\w+|TZ|SOURCE_DATE_EPOCH|GCC_COLORS|\w+_DEPLOYMENT_TARGET")

@@ -22,8 +22,9 @@ from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.model.display_text import count_text
-from meshwit.programs.messages import RunReply, open_content, unpack
-from meshwit.programs.paths import shown
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.workspace.entries import open_content
+from meshwit.workspace.paths import shown
 
 JOB_IDLE_S: Final = 5.0
 EXIT_IDLE_S: Final = 1800.0

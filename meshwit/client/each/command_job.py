@@ -28,9 +28,9 @@ from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
 from meshwit.programs.messages import RunReply, RunRequest, unpack
-from meshwit.programs.paths import shown
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.paths import shown
 
 FAILURES_SHOWN: Final = 5
 

@@ -16,10 +16,10 @@ from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
 from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.command_needs import CommandNeeds
-from meshwit.programs.folder_listing import FolderListing
-from meshwit.programs.paths import shown
 from meshwit.programs.shell_syntax import quote
 from meshwit.programs.templates import Template
+from meshwit.workspace.folder_listing import FolderListing
+from meshwit.workspace.paths import shown
 
 _control_client = lazy_module("meshwit.client.connection.control_client")
 

@@ -12,8 +12,8 @@ from typing import Final
 
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.files.atomic_write import whole_file
-from meshwit.programs.workspace import remove_tree
 from meshwit.system import SYSTEM
+from meshwit.workspace.copies import remove_tree
 
 _VARIABLE: Final = "MESHWIT_EACH_DETACHED"
 KEPT_DAYS: Final = 30

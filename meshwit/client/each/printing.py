@@ -13,8 +13,8 @@ from meshwit.client import console
 from meshwit.client.each.runner import EndedRun
 from meshwit.client.executor.progress_line import hide_progress
 from meshwit.model.display_text import one_line
-from meshwit.programs.messages import Content, open_content
 from meshwit.programs.templates import Template
+from meshwit.workspace.entries import Content, open_content
 
 WARNINGS_SHOWN: Final = 5
 """For each kind; the job's log has the others."""

@@ -21,9 +21,9 @@ from meshwit.client.each.runner import EndedRun
 from meshwit.files.atomic_write import whole_file
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
-from meshwit.programs.messages import content_size, open_content
 from meshwit.programs.studies import RESULT_COLUMNS, check_columns, output_text, result_row, typed
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.entries import content_size, open_content
 
 _table_writing = lazy_module("meshwit.plugins.tables.writing")
 

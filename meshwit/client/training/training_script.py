@@ -16,8 +16,8 @@ from pathlib import Path
 from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.environments.script_metadata import read_metadata
 from meshwit.programs.caller_folder import included_pattern
-from meshwit.programs.folder_listing import LISTED_MAX, FolderListing
-from meshwit.programs.snapshots import NotPortableError
+from meshwit.workspace.folder_listing import LISTED_MAX, FolderListing
+from meshwit.workspace.snapshots import NotPortableError
 
 
 class TrainingScript:

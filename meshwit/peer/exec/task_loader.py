@@ -47,10 +47,10 @@ from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
-    from meshwit.programs import workspace as workspaces
     from meshwit.pycall.worker import file_accesses, folder_mirror
+    from meshwit.workspace import copies as workspaces
 else:
-    workspaces = lazy_module("meshwit.programs.workspace")
+    workspaces = lazy_module("meshwit.workspace.copies")
     file_accesses = lazy_module("meshwit.pycall.worker.file_accesses")
     folder_mirror = lazy_module("meshwit.pycall.worker.folder_mirror")
 

@@ -27,8 +27,8 @@ from meshwit.peer.leader.worker_reports import Fetch
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
-from meshwit.programs.messages import PathEntry
 from meshwit.programs.served_folder import Commit, FolderAnswer, FolderQuery, Read, ServedFolder, stored_contents
+from meshwit.workspace.entries import PathEntry
 
 CACHED_BYTES_MAX: Final = 64 * 1024 * 1024
 _ENTRY_BYTES: Final = 500

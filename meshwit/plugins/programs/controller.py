@@ -13,10 +13,11 @@ from meshwit.plugins.controller import Controller, activity
 
 if TYPE_CHECKING:
     from meshwit.plugins.programs import script_runs
-    from meshwit.programs import execution
+    from meshwit.programs import execution, run_host
 else:
     script_runs = lazy_module("meshwit.plugins.programs.script_runs")
     execution = lazy_module("meshwit.programs.execution")
+    run_host = lazy_module("meshwit.programs.run_host")
 
 
 class Programs(Controller):
@@ -54,7 +55,7 @@ class Programs(Controller):
         return execution.execute(request, _host(context))[1]
 
 
-def _host(context: Context) -> execution.RunHost:
+def _host(context: Context) -> run_host.RunHost:
     if not (context.own or context.pickles or context.may_run_programs):
         raise PermissionError("this device does not run the programs of other people")
-    return execution.RunHost(context.device, context.blobs, context.cache, not context.is_remote, context.variables)
+    return run_host.RunHost(context.device, context.blobs, context.cache, not context.is_remote, context.variables)

@@ -11,11 +11,13 @@ from meshwit.files.ledger import FileAccess
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.context import Context
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
-from meshwit.programs.execution import RunHost, execute
-from meshwit.programs.messages import EntryKind, RunReply, content_size, unpack
-from meshwit.programs.paths import shown
+from meshwit.programs.execution import execute
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.run_host import RunHost
 from meshwit.programs.studies import SEARCHED_BYTES, check_columns, compile_patterns, output_text, result_row
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.entries import EntryKind, content_size
+from meshwit.workspace.paths import shown
 
 
 class ScriptRun(NamedTuple):

@@ -9,12 +9,12 @@ import stat
 from collections.abc import Callable, Container
 
 from meshwit.blob import BlobSource
-from meshwit.programs.folder_listing import CACHE_FOLDER
-from meshwit.programs.messages import ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.programs.paths import parents
 from meshwit.programs.served_folder import Commit, Describe
-from meshwit.programs.workspace import Workspace
 from meshwit.pycall.worker.folder_mirror import FolderAccess
+from meshwit.workspace.copies import Workspace
+from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.folder_listing import CACHE_FOLDER
+from meshwit.workspace.paths import parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]

@@ -17,13 +17,13 @@ from typing import Final, NamedTuple
 import psutil
 
 from meshwit.lazy import is_installed
-from meshwit.programs.messages import EntryKind, PathEntry
 from meshwit.programs.served_folder import Describe
-from meshwit.programs.workspace import Workspace, remove_tree
 from meshwit.pycall.training.folder_sync import FolderSync
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.folder_mirror import FolderMirror
 from meshwit.system import SYSTEM
+from meshwit.workspace.copies import Workspace, remove_tree
+from meshwit.workspace.entries import EntryKind, PathEntry
 
 POLL_S: Final = 0.1
 SYNC_S: Final = 1.0

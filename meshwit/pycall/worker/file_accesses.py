@@ -18,9 +18,9 @@ from typing import Any, Final
 
 from meshwit.blob import BlobSource
 from meshwit.programs.served_folder import Describe
-from meshwit.programs.workspace import Workspace
 from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
 from meshwit.system import SYSTEM
+from meshwit.workspace.copies import Workspace
 
 _WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
 _NOT_MIRRORED: Final = {

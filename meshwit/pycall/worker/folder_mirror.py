@@ -18,11 +18,11 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
-from meshwit.programs.messages import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.programs.paths import parents, shown
 from meshwit.programs.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read
-from meshwit.programs.workspace import Workspace
 from meshwit.pycall.local_connection import LocalConnection
+from meshwit.workspace.copies import Workspace
+from meshwit.workspace.entries import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.paths import parents, shown
 
 _psutil = lazy_module("psutil")
 

@@ -11,7 +11,8 @@ import pytest
 from meshwit.codec import Codec, CodecError, ColumnTable, ColumnValues
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.verification.value_comparison import RunComparison, ValueComparison
-from meshwit.programs.messages import EntryKind, PathEntry, RunReply, pack, stored
+from meshwit.programs.messages import RunReply, pack
+from meshwit.workspace.entries import EntryKind, PathEntry, stored
 
 VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
 

@@ -18,8 +18,8 @@ from meshwit.blob import size_text
 from meshwit.files.atomic_write import whole_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.json_routes import error_response
-from meshwit.programs.paths import below
 from meshwit.system import SYSTEM
+from meshwit.workspace.paths import below
 
 PERSON_BYTES_MAX: Final = 4 * 10**9
 """For all stored uploads of one person."""

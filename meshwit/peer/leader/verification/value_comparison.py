@@ -19,7 +19,8 @@ from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError
-from meshwit.programs.messages import Content, RunReply, StoredContent, unpack
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.workspace.entries import Content, StoredContent
 
 if TYPE_CHECKING:
     import numpy as np

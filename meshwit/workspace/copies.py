@@ -20,10 +20,10 @@ from typing import BinaryIO, Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource
-from meshwit.programs.folder_listing import CACHE_FOLDER
-from meshwit.programs.messages import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
-from meshwit.programs.paths import below, have_same_start, shown
 from meshwit.system import SYSTEM
+from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
+from meshwit.workspace.folder_listing import CACHE_FOLDER
+from meshwit.workspace.paths import below, have_same_start, shown
 
 IDLE_S: Final = 10.0
 """An unused copy is deleted after this time."""

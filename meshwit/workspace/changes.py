@@ -16,11 +16,11 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from meshwit.blob import BlobSource
-from meshwit.programs.folder_listing import staging_name
-from meshwit.programs.messages import Entries, EntryKind, PathEntry, content_size, open_content
-from meshwit.programs.paths import below, have_same_start, link_destination, parents, shown
-from meshwit.programs.snapshots import FOLDER_LOCK, is_current
 from meshwit.system import SYSTEM
+from meshwit.workspace.entries import Entries, EntryKind, PathEntry, content_size, open_content
+from meshwit.workspace.folder_listing import staging_name
+from meshwit.workspace.paths import below, have_same_start, link_destination, parents, shown
+from meshwit.workspace.snapshots import FOLDER_LOCK, is_current
 
 
 class ChangeSet:

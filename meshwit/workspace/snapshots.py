@@ -24,9 +24,9 @@ import msgspec
 
 from meshwit.blob import BlobSource, size_text
 from meshwit.files.received_files import SMALL_BYTES_MAX
-from meshwit.programs.folder_listing import SMALL_FILE_BYTES, SMALL_TOTAL_BYTES, FolderListing, Listing, SmallFiles
-from meshwit.programs.messages import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
-from meshwit.programs.paths import link_destination, parents
+from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
+from meshwit.workspace.folder_listing import SMALL_FILE_BYTES, SMALL_TOTAL_BYTES, FolderListing, Listing, SmallFiles
+from meshwit.workspace.paths import link_destination, parents
 
 LAYER_FILES_MAX: Final = 20_000
 LAYER_BYTES_MAX: Final = 20 * 10**9
