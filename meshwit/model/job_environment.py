@@ -1,4 +1,4 @@
-"""Pass a command's environment to its job on this device, as if the job ran in the command's own processes."""
+"""Pass a command's environment to its job: unchanged on this device, and without the caller's paths on others."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ import json
 import os
 import re
 from collections.abc import Mapping
-from typing import Final
+from pathlib import Path
+from typing import Final, NamedTuple
 
 import msgspec
 
+from meshwit.lazy import lazy_pattern
 from meshwit.system import SYSTEM
 
 IN_RUN_VARIABLE: Final = "MESHWIT_IN_RUN"
@@ -18,6 +20,33 @@ _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
 """Prefixes of the variables that determine what a peer offers."""
 _OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPWD", "SHLVL", "_"})
 """Not passed on: a job uses its leader's clock, Python caches its temporary folder, and the rest describe a shell."""
+_OF_WINDOWS: Final = lazy_pattern(
+    r"(?i)OS|COMSPEC|PATHEXT|PROMPT|WINDIR|SYSTEM(ROOT|DRIVE)|DRIVERDATA|NUMBER_OF_PROCESSORS|PROCESSOR_\w+|"
+    r"COMPUTERNAME|SESSIONNAME|LOGONSERVER|USER(NAME|PROFILE|DOMAIN\w*|DNSDOMAIN)|HOME(DRIVE|PATH|SHARE)|PUBLIC|"
+    r"ALLUSERSPROFILE|(LOCAL)?APPDATA|PROGRAMDATA|(COMMON)?PROGRAM(FILES.*|W6432)|PSMODULEPATH|ONEDRIVE\w*|"
+    r"WT_\w+|MSYSTEM\w*|MINGW_\w+|EXEPATH|ORIGINAL_(PATH|TEMP|TMP)"
+)
+_OF_THE_SESSION: Final = lazy_pattern(
+    r"PATH|HOME|PWD|OLDPWD|SHELL|TMPDIR|TEMP|TMP|_|VIRTUAL_ENV\w*|_?CONDA\w*|(MESHWIT|XDG|SSH)_\w+|XAUTHORITY"
+)
+_WINDOWS_PATH: Final = lazy_pattern(r"[A-Za-z]:(\\|/(?!/))|\\\\[\w.?$-]+\\")
+_LIST_NAME: Final = lazy_pattern(r"(?i).*(PATH|DIRS|LIBS?\w*)")
+_TOP_FOLDERS: Final = lazy_pattern(
+    r"Users|Volumes|Applications|Library|System|private|home|root|usr|opt|etc|var|tmp|run|mnt|media|srv|snap|nix|"
+    r"data|scratch|storage|sdcard|cygdrive|[cd]"
+)
+"""Where the supported systems keep files. They distinguish a path from a value such as `/api/v1`."""
+
+
+class AdoptedVariables(NamedTuple):
+    """The variables of a task on another device than its caller's.
+
+    Attributes:
+        dropped: the caller's values that the task does not get because they are paths, by name.
+    """
+
+    variables: dict[str, str]
+    dropped: dict[str, str]
 
 
 class CallerEnvironment(msgspec.Struct, frozen=True):
@@ -58,6 +87,73 @@ def current_environment() -> CallerEnvironment:
     return CallerEnvironment(
         {name: text for name, text in os.environ.items() if _can_be_set(name, text)}, SYSTEM.umask()
     )
+
+
+def adopt_variables(own: Mapping[str, str], given: Mapping[str, str]) -> AdoptedVariables:
+    """Overlay the variables of a caller on another device on this device's `own`.
+
+    A value with an absolute path, in the style of any system, is dropped if the path does not exist here or if this
+    device has its own value. The variables with which Windows describes a device are left out, and not reported.
+    """
+    is_from_windows = given.get("OS") == "Windows_NT"
+    variables, dropped = dict(own), {}
+    for name, value in given.items():
+        if own.get(name) == value or (is_from_windows and _OF_WINDOWS.fullmatch(name)):
+            continue
+        paths = [part for part in _list_parts(name, value) if _is_absolute_path(part)]
+        if paths and (name in own or not all(map(_exists_here, paths))):
+            dropped[name] = value
+        else:
+            variables[name] = value
+    return AdoptedVariables(variables, dropped)
+
+
+def folder_variables(variables: Mapping[str, str], folder: Path) -> dict[str, list[str]]:
+    """The variables that name paths in the caller's folder, as `PYTHONPATH=$PWD/src` does. Call it on that device.
+
+    A task gives the caller's result only if it gets these variables, with the paths in its own copy of the folder.
+
+    Returns:
+        By name, the entries of the value. Those inside the folder are relative and use `/`; the rest are unchanged.
+    """
+    found, real = {}, Path(os.path.realpath(folder))
+    for name, value in variables.items():
+        if _OF_THE_SESSION.fullmatch(name) or (variables.get("OS") == "Windows_NT" and _OF_WINDOWS.fullmatch(name)):
+            continue
+        parts = _list_parts(name, value)
+        inside = [_relative_path(part, real, is_path=bool(_LIST_NAME.fullmatch(name))) for part in parts]
+        if any(inside):
+            found[name] = [relative or part for relative, part in zip(inside, parts, strict=True)]
+    return found
+
+
+def _relative_path(text: str, folder: Path, *, is_path: bool) -> str:
+    """Empty unless the text is a path in the folder. A bare word counts only if it `is_path`, and exists."""
+    if not os.path.isabs(text) and not (text and (is_path or "/" in text) and os.path.lexists(folder / text)):
+        return ""
+    for path in (Path(os.path.normpath(folder / text)), Path(os.path.realpath(folder / text))):
+        if path.is_relative_to(folder):
+            return path.relative_to(folder).as_posix()
+    return ""
+
+
+def _list_parts(name: str, value: str) -> list[str]:
+    if any(map(_WINDOWS_PATH.match, parts := value.split(";"))):
+        return parts
+    is_list = "://" not in value and (value.startswith("/") or _LIST_NAME.fullmatch(name))
+    return value.split(":") if is_list else [value]
+
+
+def _is_absolute_path(text: str) -> bool:
+    if not text.startswith("/"):
+        return bool(_WINDOWS_PATH.match(text))
+    top = text.split("/")[1]
+    return bool(top) and (bool(_TOP_FOLDERS.fullmatch(top)) or os.path.lexists(f"/{top}"))
+
+
+def _exists_here(path: str) -> bool:
+    program = path.partition(" -")[0]  # as in `CC="/usr/bin/gcc -m32"`
+    return Path(path).is_absolute() and (os.path.exists(path) or os.path.exists(program))
 
 
 def _can_be_set(name: str, text: str) -> bool:

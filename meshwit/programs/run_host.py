@@ -13,14 +13,23 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
-from meshwit.model.job_environment import IN_RUN_VARIABLE
+from meshwit.model.job_environment import IN_RUN_VARIABLE, adopt_variables
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import shell_arguments
+from meshwit.programs.shell_syntax import ShellScanner
+from meshwit.system import SYSTEM
 
 PROBE_VALID_S: Final = 30
 _ASSIGNED: Final = re.compile(r"CUDA_VISIBLE_DEVICES|CUDA_DEVICE_ORDER")
 _THREAD_LIMIT: Final = re.compile(r"\w+_(NUM|MAX|MAXIMUM)_THREADS")
-_LOCALE: Final = re.compile(r"LANG|LC_\w+")
+_LOCALE: Final = re.compile(
+    r"LANG|LC_(ALL|CTYPE|COLLATE|MESSAGES|MONETARY|NUMERIC|TIME|ADDRESS|IDENTIFICATION|MEASUREMENT|NAME|PAPER|TELEPHONE)"
+)
+_UTF_8: Final = re.compile(r"(?i)utf-?8")
+_NEUTRAL_LOCALES: Final = ("C.UTF-8", "C.utf8", "UTF-8", "en_US.UTF-8")
+"""Stand-ins for a missing locale, best first. Older versions of macOS have only the last two."""
+_USES_LOCALE: Final = re.compile(r"sort|ls|comm|join|date|cal|printf|seq|numfmt|[gm]?awk|iconv|locale|R|Rscript|java")
+"""Programs whose output depends on the order or the formats of a locale."""
 
 
 class RunHost(NamedTuple):
@@ -39,22 +48,52 @@ class RunHost(NamedTuple):
     variables: Mapping[str, str]
 
 
+class RunVariables(NamedTuple):
+    """The variables of a run, and how they differ from the caller's.
+
+    Attributes:
+        dropped: the caller's paths that the run does not get, by name.
+        missing_locales: those that this device lacks. The run gets a neutral one with UTF-8 instead.
+    """
+
+    variables: dict[str, str]
+    dropped: dict[str, str]
+    missing_locales: list[str]
+
+
 def run_environment(request: RunRequest, host: RunHost) -> dict[str, str]:
     """The variables of a run on this device."""
+    return adapt_variables(request, host).variables
+
+
+def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
+    """Combine the caller's variables with those of this device."""
     own = dict(os.environ)
+    dropped: dict[str, str] = {}
     if not host.is_home:
-        variables = {name: value for name, value in own.items() if not _LOCALE.fullmatch(name)}
-        variables |= {
-            name: value for name, value in host.variables.items() if not (name in own and os.path.isabs(value))
-        }
+        without_locale = {name: value for name, value in own.items() if not _LOCALE.fullmatch(name)}
+        variables, dropped = adopt_variables(without_locale, host.variables)
     elif host.variables:
         variables = {name: value for name, value in own.items() if _THREAD_LIMIT.fullmatch(name)} | dict(host.variables)
     else:
         variables = dict(own)
-    variables |= {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
+    explicit = {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
+    variables |= explicit
     variables.pop("PWD", None)
     variables[IN_RUN_VARIABLE] = "1"
-    return variables | {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}
+    variables |= {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}
+    missing = {} if host.is_home else _missing_locales(variables)
+    variables |= dict.fromkeys(missing, next(filter(_has_locale, _NEUTRAL_LOCALES), "C"))
+    dropped = {name: value for name, value in dropped.items() if name not in explicit}
+    return RunVariables(variables, dropped, sorted(set(missing.values())))
+
+
+def _missing_locales(variables: Mapping[str, str]) -> dict[str, str]:
+    names = ["LC_ALL"] if variables.get("LC_ALL") else filter(_LOCALE.fullmatch, variables)
+    return {name: variables[name] for name in names if variables[name] and not _has_locale(variables[name])}
+
+
+_has_locale: Final = lru_cache(64)(SYSTEM.has_locale)
 
 
 def check_device(request: RunRequest, host: RunHost, search_path: str | None) -> None:
@@ -65,8 +104,22 @@ def check_device(request: RunRequest, host: RunHost, search_path: str | None) ->
         for name in request.programs:
             if not shutil.which(name, path=search_path):
                 raise FileNotFoundError(f"{name} is not installed")
+        _check_locale(request)
     if request.probe and probe_output(request.probe[0], search_path) != request.probe[1]:
         raise ValueError(f"`{request.probe[0]}` prints something else than for the caller")
+
+
+def _check_locale(request: RunRequest) -> None:
+    """A neutral locale has the same characters, but another order and other formats."""
+    missing = _missing_locales({os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()})
+    for locale in missing.values():
+        words = ShellScanner().feed(os.fsdecode(request.command)).words()
+        uses_locale = any(
+            _USES_LOCALE.fullmatch(word.text.rpartition("/")[2]) or "*" in word.pattern.replace("[*]", "")
+            for word in words
+        )
+        if not _UTF_8.search(locale) or (uses_locale and locale not in _NEUTRAL_LOCALES[:-1]):
+            raise ValueError(f"the locale {locale} is not installed")
 
 
 def probe_output(command: str, search_path: str | None) -> bytes:

@@ -20,11 +20,13 @@ if TYPE_CHECKING:
     import mmap
     import platform
     import socket
+    import tempfile
 
     import platformdirs
     import psutil
 else:
     ctypes, platform, platformdirs, psutil = map(lazy_module, ("ctypes", "platform", "platformdirs", "psutil"))
+    tempfile = lazy_module("tempfile")
 
 
 class Power(NamedTuple):
@@ -90,6 +92,14 @@ class OperatingSystem(ABC):
     def host_name(self) -> str:
         """The name of the device."""
         return platform.node()
+
+    def machine_id(self) -> str:
+        """A name for this installation of the system that survives renaming it; empty if there is none."""
+        return ""
+
+    def has_locale(self, name: str) -> bool:
+        """False if programs would ignore this value of `LANG`, and use ASCII."""
+        return True
 
     def cpu_model(self) -> str:
         """The name of the CPU; empty if unknown."""
@@ -204,6 +214,18 @@ class OperatingSystem(ABC):
     def cache_folder(self) -> Path:
         """The user's cache for meshwit."""
         return Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
+
+    def temporary_folders(self) -> list[Path]:
+        """The system's folders for temporary files, the usual one first."""
+        return [Path(tempfile.gettempdir())]
+
+    def is_in_memory(self, folder: Path) -> bool:
+        """Whether the files of a folder are known to take memory instead of disk space."""
+        return False
+
+    def allows_programs(self, folder: Path) -> bool:
+        """False if the disk of a folder is mounted so that its programs cannot run."""
+        return True
 
     def hard_link(self, source: Path, name: Path) -> None:
         """Give a file a second name. Raises OSError, also if the system or the disk has no hard links."""

@@ -45,6 +45,9 @@ class Linux(posix.Posix):
     interfaces_folder = Path("/sys/class/net")
     opencl_library = "libOpenCL.so.1"
 
+    def machine_id(self) -> str:
+        return _read(Path("/etc/machine-id")) or _read(Path("/var/lib/dbus/machine-id"))
+
     def cpu_model(self) -> str:
         return parse_cpu_model(_read(Path("/proc/cpuinfo")))
 
@@ -108,6 +111,18 @@ class Linux(posix.Posix):
     def trim_heap(self) -> None:
         with contextlib.suppress(OSError, AttributeError):
             ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+
+    def is_in_memory(self, folder: Path) -> bool:
+        with contextlib.suppress(OSError):
+            disk = os.stat(folder).st_dev
+            number = f"{os.major(disk)}:{os.minor(disk)}"
+            return bool(re.search(rf"(?m)^\d+ \d+ {number} .* - (tmpfs|ramfs) ", _read(Path("/proc/self/mountinfo"))))
+        return False
+
+    def allows_programs(self, folder: Path) -> bool:
+        with contextlib.suppress(OSError):
+            return not os.statvfs(folder).f_flag & os.ST_NOEXEC
+        return True
 
     def open_unnamed(self, folder: Path) -> int | None:
         if os.path.isdir("/proc/self/fd"):

@@ -31,6 +31,7 @@ class MacOS(posix.Posix):
     name, title = "macos", "macOS"
     opencl_library = "/System/Library/Frameworks/OpenCL.framework/OpenCL"
     _stdout_symbol = "__stdoutp"
+    _ctype_mask = 2
 
     def version(self) -> str:
         return platform.mac_ver()[0]

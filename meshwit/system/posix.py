@@ -40,6 +40,16 @@ class Posix(OperatingSystem):
     file_mapping_options = {"trackfd": False} if sys.version_info >= (3, 13) else {}
     posix_shells = ("bash", "sh")
     _stdout_symbol = "stdout"
+    _ctype_mask = 1  # LC_CTYPE_MASK
+
+    def has_locale(self, name: str) -> bool:
+        with suppress(OSError, AttributeError):  # `setlocale` would affect other threads
+            libc = ctypes.CDLL(None)
+            libc.newlocale.restype = ctypes.c_void_p
+            if not (found := libc.newlocale(self._ctype_mask, os.fsencode(name), None)):
+                return False
+            libc.freelocale(ctypes.c_void_p(found))
+        return True
 
     def process_exists(self, pid: int) -> bool:
         try:
@@ -70,6 +80,9 @@ class Posix(OperatingSystem):
 
     def map_memory(self, size: int) -> mmap.mmap:
         return mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
+
+    def temporary_folders(self) -> list[Path]:
+        return [*super().temporary_folders(), Path("/var/tmp")]
 
     def rename_exclusive(self, source: Path, target: Path) -> bool:
         try:

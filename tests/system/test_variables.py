@@ -1,0 +1,86 @@
+"""Which of a caller's variables a task gets on another device."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+
+import pytest
+
+from meshwit.model.job_environment import adopt_variables, folder_variables
+from meshwit.programs.messages import RunRequest
+from meshwit.programs.run_host import RunHost, adapt_variables, check_device
+from tests.portability import needs_linux
+
+MISSING_LOCALE = {b"LANG": b"tlh_QO.UTF-8"}
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["/Users/anna/hf", "C:\\jdk", "d:/models", "\\\\nas\\share\\ca.pem", "/home/nobody-here/a:/usr", "lib;C:\\lib"],
+)
+def test_a_path_that_does_not_exist_here_is_dropped_and_reported(value):
+    assert adopt_variables({"A": "1"}, {"PLACE": value}) == ({"A": "1"}, {"PLACE": value})
+    assert adopt_variables({"PLACE": "own"}, {"PLACE": value}) == ({"PLACE": "own"}, {"PLACE": value})
+
+
+@pytest.mark.parametrize("value", ["/api/v1", "https://host/usr/x", "nas:/home/anna", "s3://b/c", "/", "", "a/b"])
+def test_other_values_arrive(value):
+    assert adopt_variables({"PLACE": "own"}, {"PLACE": value}) == ({"PLACE": value}, {})
+
+
+def test_a_path_that_exists_here_arrives(tmp_path):
+    given = {"DATA": str(tmp_path), "CC": f"{tmp_path} -m32"}
+    assert adopt_variables({}, given) == (given, {})
+
+
+def test_only_windows_keeps_its_description():
+    windows = {"OS": "Windows_NT", "PATHEXT": ".EXE", "NUMBER_OF_PROCESSORS": "64", "USERNAME": "anna", "SEED": "7"}
+    assert adopt_variables({}, windows) == ({"SEED": "7"}, {})
+    assert adopt_variables({}, {"OS": "bsd", "USERNAME": "db"}).variables == {"OS": "bsd", "USERNAME": "db"}
+
+
+def test_paths_in_the_folder_are_found(tmp_path):
+    (folder := tmp_path / "work").mkdir()
+    (folder / "src").mkdir()
+    variables = {
+        "PYTHONPATH": os.pathsep.join([str(folder / "src"), str(tmp_path)]),
+        "CLASSPATH": "src",
+        "OUT": str(folder / "new" / "out.txt"),
+        "MODE": "src",
+        "OTHER": str(tmp_path / "workshop"),
+        "VIRTUAL_ENV": str(folder / ".venv"),
+    }
+    expected = {"PYTHONPATH": ["src", str(tmp_path)], "CLASSPATH": ["src"], "OUT": ["new/out.txt"]}
+    assert folder_variables(variables, folder) == expected
+
+
+def test_a_run_gets_paths_only_at_home_or_on_request(tmp_path):
+    host = RunHost("far", None, tmp_path, False, {"HF_HOME": "/Users/anna/hf", "JDK": "C:\\jdk"})
+    request = RunRequest(b"true", variables={b"JDK": b"C:\\jdk"})
+    variables, dropped, _ = adapt_variables(request, host)
+    assert variables.get("HF_HOME") == os.environ.get("HF_HOME")
+    assert (variables["JDK"], dropped) == ("C:\\jdk", {"HF_HOME": "/Users/anna/hf"})
+    assert adapt_variables(request, host._replace(is_home=True)).variables["HF_HOME"] == "/Users/anna/hf"
+
+
+@needs_linux("glibc's locales")
+@pytest.mark.parametrize("name", [b"LANG", b"LC_ALL", b"LC_CTYPE"])
+def test_a_missing_locale_still_counts_characters(tmp_path, name):
+    request, host = RunRequest(b"wc -m", variables={name: b"tlh_QO.UTF-8"}), RunHost("far", None, tmp_path, False, {})
+    check_device(request, host, None)
+    variables, _, missing = adapt_variables(request, host)
+    assert subprocess.check_output(["wc", "-m"], input="é\n".encode(), env=variables) == b"2\n"
+    assert missing == ["tlh_QO.UTF-8"]
+
+
+@needs_linux("glibc's locales")
+@pytest.mark.parametrize(
+    ("command", "variables"),
+    [(b"cut -f1 a | sort", MISSING_LOCALE), (b"cat *.txt", MISSING_LOCALE), (b"wc -m", {b"LANG": b"tlh_QO.KOI8-R"})],
+)
+def test_a_device_refuses_a_command_that_needs_the_missing_locale(tmp_path, command, variables):
+    host = RunHost("far", None, tmp_path, False, {})
+    check_device(RunRequest(command, variables={b"LANG": b"C.UTF-8"}), host, None)
+    with pytest.raises(ValueError, match="tlh_QO"):
+        check_device(RunRequest(command, variables=variables), host, None)
