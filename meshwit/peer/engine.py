@@ -7,7 +7,6 @@ Runs on an asyncio loop; nothing here blocks. A peer that is in no mesh has the 
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
@@ -41,7 +40,7 @@ from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
-from meshwit.peer.exec.shared_directory import ProcessDirectory
+from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.jobs.job_device import JobDevice
 from meshwit.peer.jobs.job_mesh import JobMesh, NoMesh
 from meshwit.peer.jobs.job_services import JobServices
@@ -154,7 +153,7 @@ class JobEngine:
             settings.blobs or user_folder(), USER_BYTES_MAX, settings.journal and settings.journal / PROMISED_FOLDER
         )
         self.codec = registry.codec(self.blobs.wire_type())
-        self._scratch = ProcessDirectory(Path(tempfile.gettempdir()))
+        self._scratch = ProcessDirectory(scratch_root())
         self._packages = {name: found for name, found in registry.packages.items() if name != meshwit.__name__}
         self._pool_options: dict[str, Any] = {
             "codec": self.codec,

@@ -21,6 +21,7 @@ from meshwit.system import SYSTEM
 
 NAME: Final = re.compile(r"meshwit-exec-(\d+)-(\d+)-\w+")
 ROOM_BYTES_MIN: Final = 256 << 20
+SCRATCH_VARIABLE: Final = "MESHWIT_SCRATCH"
 
 
 class ProcessDirectory:
@@ -73,9 +74,44 @@ class ProcessDirectory:
 
 
 def _remove(path: Path, handle: int | None) -> None:
-    shutil.rmtree(path, ignore_errors=True)
+    _remove_tree(path)
     if handle is not None:
         os.close(handle)
+
+
+def _remove_tree(path: Path) -> None:
+    """Also removes what a task made read-only."""
+    shutil.rmtree(path, ignore_errors=True)
+    if os.path.islink(path):
+        return
+    for folder, folders, files in os.walk(path):
+        for name in folders if SYSTEM.can_remove_open_files else folders + files:  # Windows keeps read-only files
+            if not os.path.islink(inner := os.path.join(folder, name)):
+                with contextlib.suppress(OSError):
+                    os.chmod(inner, 0o700)
+    shutil.rmtree(path, ignore_errors=True)
+
+
+def scratch_root() -> Path:
+    """The folder for the files of tasks: `MESHWIT_SCRATCH`, or the first one on a disk that lets programs run.
+
+    Many systems keep their temporary folder in memory, or mount it with `noexec`. Raises OSError.
+    """
+    if chosen := os.environ.get(SCRATCH_VARIABLE):
+        (root := Path(chosen).absolute()).mkdir(parents=True, exist_ok=True)
+        return root
+    temporary = SYSTEM.temporary_folders()
+    cache = SYSTEM.cache_folder() / "scratch" / SYSTEM.host_name()  # machines may share a home folder
+    runnable = []
+    for folder in (*temporary, cache):
+        if folder is cache:
+            with contextlib.suppress(OSError):
+                cache.mkdir(parents=True, exist_ok=True)
+        if os.access(folder, os.W_OK) and SYSTEM.allows_programs(folder):
+            if not SYSTEM.is_in_memory(folder):
+                return folder
+            runnable.append(folder)
+    return [*runnable, *temporary][0]
 
 
 def memory_root() -> Path:
@@ -94,7 +130,7 @@ def sweep(root: Path) -> None:
         for path in root.iterdir():
             found = NAME.fullmatch(path.name)
             if found is not None and not _alive(path, int(found[1]), int(found[2])):
-                shutil.rmtree(path, ignore_errors=True)
+                _remove_tree(path)
 
 
 def _prefix() -> str:
@@ -111,7 +147,7 @@ def _alive(path: Path, pid: int, created_ms: int) -> bool:
     try:
         same = abs(int(SYSTEM.process_started_at(pid) * 1000) - created_ms) < 1000
     except psutil.NoSuchProcess:
-        return False
+        same = False  # or it is in another container
     except psutil.Error:
         return True
     return same or _is_locked(path)

@@ -1,0 +1,55 @@
+"""Where the files of tasks go if the temporary folder is unfit for them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from meshwit.peer.exec.shared_directory import sweep
+from tests.mesh.devices import ROOT
+from tests.netlab import require_netlab
+from tests.programs.hosts import PATH
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    "mounts",
+    [
+        "mount -t tmpfs -o size=1m none $TMPDIR",
+        "mount --bind $TMPDIR $TMPDIR; mount -o remount,bind,noexec $TMPDIR",
+        "mount -t tmpfs -o size=1m none $TMPDIR; mount -t tmpfs -o size=1m none /var/tmp",
+    ],
+)
+def test_runs_work_beside_an_unfit_temporary_folder(tmp_path, mounts):
+    require_netlab()
+    for name in ("work", "tmp"):
+        (tmp_path / name).mkdir()
+    (script := tmp_path / "work" / "solve.sh").write_text("#!/bin/sh\nhead -c 3000000 /dev/zero >big; wc -c <big")
+    script.chmod(0o755)
+    variables = {"TMPDIR": "tmp", "MESHWIT_HOME": "home", "XDG_CACHE_HOME": "cache"}
+    environment = os.environ | {name: str(tmp_path / folder) for name, folder in variables.items()}
+    done = subprocess.run(
+        ["unshare", "--mount", "sh", "-ec", f"{mounts}; {sys.executable} -m meshwit each ./solve.sh ::: 1"],
+        env=environment | {"PATH": PATH, "PYTHONPATH": str(ROOT)},
+        cwd=script.parent,
+        capture_output=True,
+    )
+    assert (done.returncode, done.stdout) == (0, b"3000000\n"), done.stderr
+
+
+def test_the_read_only_files_of_a_crashed_peer_are_removed(tmp_path):
+    crash = """if True:
+        import os, pathlib, sys
+        from meshwit.peer.exec.shared_directory import ProcessDirectory
+        directory = ProcessDirectory(pathlib.Path(sys.argv[1]))
+        (inner := directory.path / "module").mkdir()
+        (inner / "file").touch(0o400)
+        inner.chmod(0o500)
+        os._exit(0)"""
+    subprocess.run([sys.executable, "-c", crash, tmp_path], cwd=ROOT, check=True)
+    assert list(tmp_path.iterdir())
+    sweep(tmp_path)
+    assert not list(tmp_path.iterdir())
