@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, TextIO
 
 from meshwit.lazy import lazy_module
 
@@ -78,6 +78,8 @@ class OperatingSystem(ABC):
     """The interpreter within a virtual environment."""
     permission_mask = 0o777
     """The bits of `st_mode` that a file keeps on another device."""
+    stored_mode_mask = 0o777
+    """The bits of a mode that the system stores. Only they show whether a file has changed."""
     own_group_options: Mapping[str, Any] = {"start_new_session": True}
     """`Popen` arguments for a child that leads a process group and has no terminal; ignored on Windows."""
     posix_shells: tuple[str, ...] = ("sh",)
@@ -262,6 +264,10 @@ class OperatingSystem(ABC):
     def is_owned_by_user(self, status: os.stat_result) -> bool:
         """False if a file is known to belong to another user."""
         return True
+
+    def portable_mode(self, status: os.stat_result, file: BinaryIO) -> int:
+        """The permissions that a file, open at its start, should have on any system. Raises OSError."""
+        return status.st_mode & 0o777
 
     def changed_at_ns(self, status: os.stat_result) -> int:
         """When a file last changed; if the system has one, by a timestamp that copying does not preserve."""

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
 
 from meshwit.lazy import lazy_module
 from meshwit.system.interface import OperatingSystem
@@ -44,6 +44,7 @@ class Windows(OperatingSystem):
     opencl_library = "OpenCL.dll"
     venv_python = "Scripts/python.exe"
     permission_mask = 0o755  # Python reports every writable file as writable by all
+    stored_mode_mask = 0o666
 
     def version(self) -> str:
         # Since Python 3.12, platform.version() queries WMI, which is slow.
@@ -101,6 +102,11 @@ class Windows(OperatingSystem):
         except OSError:
             return False
         return True
+
+    def portable_mode(self, status: os.stat_result, file: BinaryIO) -> int:
+        start = file.read(4)
+        file.seek(0)
+        return status.st_mode & 0o777 | (0o111 if start.startswith((b"#!", b"\x7fELF")) else 0)
 
     def set_binary(self, descriptor: int) -> None:
         msvcrt.setmode(descriptor, os.O_BINARY)

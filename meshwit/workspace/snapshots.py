@@ -24,6 +24,7 @@ import msgspec
 
 from meshwit.blob import BlobSource, size_text
 from meshwit.files.received_files import SMALL_BYTES_MAX
+from meshwit.system import SYSTEM
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
 from meshwit.workspace.folder_listing import SMALL_FILE_BYTES, SMALL_TOTAL_BYTES, FolderListing, Listing, SmallFiles
 from meshwit.workspace.paths import link_destination, parents
@@ -256,11 +257,12 @@ class FolderSnapshot:
                 except FileNotFoundError:
                     return PathEntry(EntryKind.ABSENT)
                 status = os.fstat(file.fileno())
+            mode = SYSTEM.portable_mode(status, file)
             version = status.st_size, status.st_mtime_ns
             content = (
                 file.read(status.st_size) if status.st_size <= inline_bytes_max else self._blob(path, file, version)
             )
-        return PathEntry(EntryKind.FILE, content, status.st_mode & 0o777, *version)
+        return PathEntry(EntryKind.FILE, content, mode, *version)
 
     def _blob(self, path: str, file: BinaryIO, version: tuple[int, int]) -> StoredContent:
         assert self._store is not None
@@ -278,5 +280,8 @@ def is_current(entry: PathEntry | None, status: os.stat_result | None) -> bool:
         return status is None
     if status is None or stat.S_ISDIR(status.st_mode) != (entry.kind is EntryKind.FOLDER):
         return False
-    version = status.st_size, status.st_mtime_ns, status.st_mode & 0o777
-    return entry.kind is EntryKind.FOLDER or (entry.size, entry.modified_ns, entry.mode) == version
+    version = status.st_size, status.st_mtime_ns, status.st_mode & SYSTEM.stored_mode_mask
+    return (
+        entry.kind is EntryKind.FOLDER
+        or (entry.size, entry.modified_ns, entry.mode & SYSTEM.stored_mode_mask) == version
+    )
