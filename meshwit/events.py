@@ -68,6 +68,7 @@ class Progressed(Event, frozen=True, tag="progress"):
         peers: finished items by name of the peer that ran them.
         remaining_s: estimate of the remaining seconds, with a range that holds the true value 9 times in 10; None until
             known.
+        unverified: further items whose borrowed results await verification.
     """
 
     step: int
@@ -79,6 +80,7 @@ class Progressed(Event, frozen=True, tag="progress"):
     remaining_low_s: float | None = None
     remaining_high_s: float | None = None
     peers: dict[str, int] = {}
+    unverified: int = 0
 
 
 class ItemFile(msgspec.Struct, frozen=True):
@@ -105,14 +107,17 @@ class PeersLeftOut(Event, frozen=True, tag="left-out"):
 
 
 class Borrowed(Event, frozen=True, tag="borrowed"):
-    """Further results of a lender were accepted or discarded. One event without a `lender` says that the job borrows.
+    """Further results of a lender were accepted or discarded. Events without a `lender` say that the job borrows.
 
     Attributes:
         items: the number of results.
         verified: those that equal a run in this mesh.
-        not_reproducible: those that were sampled, but whose runs in this mesh differ from each other.
+        not_reproducible: those that were sampled, but of which nothing could be checked.
         discarded: those that are recomputed because of `reason`, which completes "it ...".
         blocked: the mesh no longer deals with the lender.
+        differed: it left the job because a result was not that of this mesh.
+        unchecked: names the parts of used results that vary between runs in this mesh.
+        notes: news of the search, and of each lender's device or board. A note replaces the last one of its key.
     """
 
     lender: str
@@ -122,6 +127,9 @@ class Borrowed(Event, frozen=True, tag="borrowed"):
     discarded: int = 0
     reason: str = ""
     blocked: bool = False
+    differed: bool = False
+    unchecked: str = ""
+    notes: dict[str, str] = {}
 
 
 class WarningFound(Event, frozen=True, tag="warning"):

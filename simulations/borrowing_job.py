@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from meshwit.codec import Codec
+from meshwit.events import Progressed
 from meshwit.model.ids import PeerId
 from meshwit.model.incidents import JobIncidents
 from meshwit.model.outsiders import WORK_KINDS, outsider_id
@@ -71,10 +72,14 @@ class BorrowingJob:
         workers: Sequence[ModelWorker],
         count: int,
         steps: int = 1,
-        verify_all: bool = False,
+        **terms: bool,
     ) -> None:
+        """`terms` are fields of `LoanTerms`, for all lenders."""
+        self.workers, self.lenders = workers, [worker for worker in workers if worker.party]
         self.incidents = JobIncidents()
         self.blocked: set[str] = set()
+        self.released: list[do.ItemResult] = []
+        self.progress: Progressed | None = None
         self.credited_s: Counter[PeerId] = Counter()
         self._simulation, self._rng = simulation, simulation.rng(f"borrowing {simulation.now}")
         self._workers = {each.id: each for each in workers}
@@ -85,7 +90,7 @@ class BorrowingJob:
                 each.name,
                 each.slots,
                 home=each is workers[0],
-                lender=LoanTerms(each.party, each.party, WORK_KINDS, secret, each.record, verify_all)
+                lender=LoanTerms(each.party, each.party, WORK_KINDS, secret, each.record, **terms)
                 if each.party
                 else None,
             )
@@ -108,9 +113,11 @@ class BorrowingJob:
                 case Assign() | do.SendToWorker():
                     self._simulation.after(0.01, self._deliver, effect)
                 case do.ReleaseResults():
+                    self.released += effect.results
                     self.perform(take_released(self.leader, _CODEC, self._simulation.now, effect))
                 case do.EmitEvent(event=event):
                     self.incidents.note(event)
+                    self.progress = event if isinstance(event, Progressed) else self.progress
                 case do.BlockLender(party=party):
                     self.blocked.add(party)
                 case do.CreditLender(peer=peer, own_s=own_s):

@@ -58,6 +58,10 @@ JOB_OPTIONS: dict[str, tuple[Any, object]] = {
     "every": (Annotated[str, Option(metavar="DAYS", help="Repeat: day, week, mon-fri or sat,sun.")], ""),
     "borrow": (Annotated[bool, Option("--borrow", help="Also use lenders, who can read the work.")], False),
     "verify_all": (Annotated[bool, Option("--verify-all", help="Recompute every borrowed result.")], False),
+    "keep_unchecked": (
+        Annotated[bool, Option("--keep-unchecked", help="Use borrowed results that cannot be checked.")],
+        False,
+    ),
 }
 """Type and default of each field of `JobOptions`. A command's own option of the same name takes precedence."""
 

@@ -21,6 +21,7 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         every: days on which the job repeats: `day`, `week`, `mon-fri` or `sat,sun`.
         borrow: also use the devices that other meshes lend. They can read the work.
         verify_all: recompute every borrowed result, instead of a sample.
+        keep_unchecked: use borrowed results even if nothing of them can be checked, because the work is random.
     """
 
     title: str = ""
@@ -30,6 +31,7 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     every: str = ""
     borrow: bool = False
     verify_all: bool = False
+    keep_unchecked: bool = False
 
     @property
     def is_scheduled(self) -> bool:
@@ -40,6 +42,8 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         """Raise ValueError for an invalid title, priority or combination."""
         if self.verify_all and not self.borrow:
             raise ValueError("--verify-all needs --borrow")
+        if self.keep_unchecked and not self.borrow:
+            raise ValueError("--keep-unchecked needs --borrow")
         if len(self.title) > TITLE_CHARS_MAX or not self.title.isprintable():
             raise ValueError(f"a title is one line of at most {TITLE_CHARS_MAX} characters")
         if abs(self.priority) > PRIORITY_MAX:

@@ -56,7 +56,7 @@ export const borrowed = (lenders) =>
       [
         total.blocked && 'Blocked.',
         total.reason && `It ${total.reason}.`,
-        total.not_reproducible && 'The work is not reproducible, so results went unchecked.',
+        total.unchecked && `Not checked, because it also varies in this mesh: ${total.unchecked}.`,
       ]
         .filter(Boolean)
         .join(' '),

@@ -174,7 +174,8 @@ export function job(redraw, shared, id, place) {
         const step = asOfNow(story.running);
         if (!step) return `Running for ${took}, led by ${view.leader}.`;
         const when = ending(step);
-        const done = `${number(step.done)} of ${number(step.total)} done`;
+        const held = step.unverified ? `, ${number(step.unverified)} awaiting verification` : '';
+        const done = `${number(step.done)} of ${number(step.total)} done${held}`;
         return `${step.activity || 'Running'}: ${done}${when ? `; ${when}` : ''}.`;
       }
       case 'paused':

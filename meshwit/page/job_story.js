@@ -76,6 +76,7 @@ export class JobStory {
         break;
       case 'borrowed':
         if (event.lender) this.borrow(event);
+        for (const note of Object.values(event.notes ?? {})) if (note) this.say(event, '', note);
         break;
       case 'warning':
         this.say(event, `line ${event.line}`, `${event.message}: ${event.help}`);
@@ -100,7 +101,7 @@ export class JobStory {
     const total = this.lenders.get(event.lender) ?? {};
     for (const name of ['items', 'verified', 'not_reproducible', 'discarded'])
       total[name] = (total[name] ?? 0) + event[name];
-    for (const name of ['reason', 'blocked']) total[name] ||= event[name];
+    for (const name of ['reason', 'blocked', 'unchecked']) total[name] ||= event[name];
     this.lenders.set(event.lender, total);
   }
 

@@ -17,6 +17,7 @@ const BORROWING = [
   ['', 'No'],
   ['sample', 'Yes, and verify a sample'],
   ['all', 'Yes, and verify everything'],
+  ['unchecked', 'Yes, even if results cannot be checked'],
 ];
 
 const TYPE_LABELS = new Map([
@@ -75,7 +76,11 @@ export function start(redraw) {
 
   function queue() {
     const at = draft.at ? `${draft.at} ${Intl.DateTimeFormat().resolvedOptions().timeZone}` : '';
-    const borrowing = { borrow: Boolean(draft.borrow), verify_all: draft.borrow === 'all' };
+    const borrowing = {
+      borrow: Boolean(draft.borrow),
+      verify_all: draft.borrow === 'all',
+      keep_unchecked: draft.borrow === 'unchecked',
+    };
     return { title: draft.title ?? '', priority: Number(draft.priority ?? 0), at, ...borrowing };
   }
 

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -116,16 +117,82 @@ def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
     assert outputs(work) == INPUTS
 
 
-def test_attack_a_lender_that_plants_one_file_is_blocked_and_its_work_recomputed(partners, tmp_path):
+def test_attack_a_lender_that_plants_one_file_leaves_and_its_work_recomputed(partners, tmp_path):
     borrower = partners[0]
     prepare(tmp_path, "if [ $(cd; echo >> runs; wc -l < runs) = 9 ]; then echo > conftest.py; fi")
     outcome, report = finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))
-    assert "it is blocked" in report and "'conftest.py' is extra" in report, report
+    assert "has left this job" in report and "'conftest.py' is extra" in report, report
     [total] = json.loads(outcome)["borrowed"]
-    assert total["blocked"] and total["discarded"] == total["items"] - total["verified"] > 0
+    assert not total["blocked"] and total["discarded"] == total["items"] - total["verified"] > 0
     assert outputs(tmp_path) == INPUTS and not (tmp_path / "conftest.py").exists()
-    assert "differs" in borrower.tell("exchange")
-    borrower.tell("exchange", "unblock", total["lender"])
+    assert "differs" not in borrower.tell("exchange")
+
+
+@pytest.mark.parametrize("on_lender", ["true", "echo wrong > $2"])
+def test_files_are_checked_although_the_printed_time_varies(partners, tmp_path, on_lender):
+    prepare(tmp_path, on_lender)
+    with (tmp_path / "work.sh").open("a") as script:
+        script.write("echo took $(date +%N) ns\n")
+    _, report = each(partners[0], tmp_path)
+    assert outputs(tmp_path) == INPUTS
+    if on_lender == "true":
+        assert counts(report)[0] > counts(report)[1] > 0 and "varies between runs in this mesh: stdout" in report
+    else:
+        assert "has left this job" in report and "'wrong" in report
+
+
+@pytest.mark.parametrize("options", [(), ("--keep-unchecked",)])
+def test_random_files_of_a_lender_are_kept_only_on_request(partners, tmp_path, options):
+    prepare(tmp_path, "echo lender >> $2")
+    with (tmp_path / "work.sh").open("a") as script:
+        script.write("date +%N >> $2; echo done\n")
+    _, report = each(partners[0], tmp_path, *options)
+    if options:  # what is printed still had to match
+        assert any("lender" in text for text in outputs(tmp_path)) and "not checked" in report
+    else:
+        assert not any("lender" in text for text in outputs(tmp_path)) and "--keep-unchecked" in report
+
+
+def test_videos_are_borrowed_from_a_device_with_other_cores(partners, tmp_path):
+    ffmpeg = shutil.which("ffmpeg") or pytest.skip("needs ffmpeg")
+    source = ["-f", "lavfi", "-i", "testsrc2=s=640x360", "-f", "lavfi", "-i", "sine", "-t", "1", "-pix_fmt", "yuv420p"]
+    subprocess.run([ffmpeg, "-v", "error", *source, tmp_path / "0.mov"], check=True)
+    clips = ["0.mov", *(shutil.copy(tmp_path / "0.mov", tmp_path / f"{at}.mov").name for at in range(1, 40))]
+    partners[1].tell("lend", "--cores", "1")
+    try:
+        command = ["each", "--borrow", "ffmpeg", "-i", "{}", "-crf", "28", "{.}.mp4", ":::", *clips]
+        _, report = finish(start(partners[0], tmp_path, *command))
+    finally:
+        partners[1].tell("lend", "--cores", str(psutil.cpu_count()))
+    assert counts(report)[0] > counts(report)[1] > 0 and "discarded" not in report
+    assert len(list(tmp_path.glob("*.mp4"))) == len(clips)
+
+
+def test_borrowed_files_arrive_before_the_end_and_are_counted_when_they_have(partners, tmp_path):
+    prepare(tmp_path, "sleep 0.3")
+    command = ["each", "--borrow", "--title", "batches", "sh work.sh 0.in {}.out", ":::", *map(str, range(2000))]
+    process = start(partners[0], tmp_path, *command)
+
+    def job():
+        return next((job for job in partners[0].get("jobs") if job["title"] == "batches"), {"peers": {}})
+
+    try:
+        wait_for(lambda: job()["peers"].keys() - {partners[0].name}, "a borrowed result counts", patience_s=120)
+        assert (done := job()["done"]) < 1000
+        wait_for(lambda: len(list(tmp_path.glob("*.out"))) >= done, "all that counts is written")
+    finally:
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=60)
+
+
+def test_a_job_says_why_it_does_not_use_a_lender(partners, tmp_path):
+    prepare(tmp_path)
+    partners[1].tell("lend", "--kinds", "activities")
+    try:
+        _, report = each(partners[0], tmp_path)
+    finally:
+        partners[1].tell("lend", "--kinds", "programs")
+    assert "does not lend for programs" in report and "no borrowed results were used" in report
 
 
 def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_a_lender_die(tmp_path, monkeypatch):
@@ -139,7 +206,7 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
 
         def borrowed():
             jobs = [job for job in borrower.get("jobs") if job["title"] == "borrowed"]
-            return sum(count for job in jobs for name, count in job["peers"].items() if name != borrower.name)
+            return sum(job["unverified"] for job in jobs)  # none is released while nothing renders at home
 
         for lender in lenders:
             lender.tell("lend", "--when", "always", "--to", "anybody", "--kinds", "blender")
@@ -152,12 +219,14 @@ def test_a_borrowed_render_has_the_pixels_of_one_at_home_although_the_board_and_
                 process.suspend()
                 stack.callback(subprocess.run, ["sh", "-c", f"kill -CONT {process.pid}"])
             render = start(borrower, tmp_path, "render", scene, "--out", "mixed", "--borrow", "--title", "borrowed")
-            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 2 - 3)):  # without the sample
+            for victim, after in ((lenders[0], FRAMES // 6), (board, FRAMES // 2 + 2)):
                 wait_for(lambda: borrowed() >= after, "borrowed frames", patience_s=300)  # noqa: B023
                 assert render.poll() is None
                 victim.kill()
         _, report = finish(render)
-    assert counts(report)[0] >= FRAMES // 2 and "discarded" not in report and "reproducible" not in report
+        log = borrower.tell("logs", "borrowed")
+    assert counts(report)[0] >= FRAMES // 2 and "discarded" not in report and "checked" not in report
+    assert "has left" in log and "cannot be reached" in log
     frames = list((tmp_path / "home").glob("*.png"))
     assert len(frames) == FRAMES
     for frame in frames:

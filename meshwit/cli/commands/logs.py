@@ -93,7 +93,7 @@ def lines(event: events.JobEvent) -> Iterator[str]:
         case events.FilesRewritten(files=files, count=count):
             names = ", ".join(one_line(path, 100) for path in islice(files, 5))
             yield f"written more than once, the last write wins: {names}{', …' if count > 5 else ''}"
-        case events.Borrowed() if event.lender:
+        case events.Borrowed():
             yield from borrowed_lines(event)
         case events.EarlierRunFound(job=job):
             yield earlier_run_text(job)

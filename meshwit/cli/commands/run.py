@@ -60,7 +60,7 @@ Parameters of the script:
   --fast, --fast false    a Bool
   --param.json x          a parameter with the name of an option above, here `json`;
                           everything after a lone -- is a parameter too
-After SCRIPT, --title, --priority, --at, --after, --every, --borrow and --verify-all set
+After SCRIPT, --title, --priority, --at, --after, --every and the options for borrowing set
 a parameter of that name if the job has one; before SCRIPT they are always options.
 `meshwit run SCRIPT --help` lists the parameters of that script.
 

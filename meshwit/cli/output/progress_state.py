@@ -32,6 +32,7 @@ class ShownStep(msgspec.Struct):
     rate: float = 0.0
     estimate: str = ""
     ended_at: float | None = None
+    unverified: int = 0
 
     @property
     def took_s(self) -> float:
@@ -129,6 +130,7 @@ class ProgressState(msgspec.Struct):
         if step is None:
             return
         step.done, step.failed, step.total, step.rate = event.done, event.failed, event.total, event.rate
+        step.unverified = event.unverified
         step.estimate = estimate_text(event.remaining_s, event.remaining_low_s, event.remaining_high_s)
         if event.done >= event.total and step.ended_at is None:
             step.ended_at = event.at
@@ -144,6 +146,8 @@ def part_done(step: ShownStep, lanes: Iterable[events.Lane]) -> float:
 def step_text(step: ShownStep) -> str:
     """A step in words: `120 of 240 Renderer.RenderFrame, 9.8/s, about 12 s (11 to 15 s)`."""
     parts = [f"{step.done} of {step.total} {step.activity}"]
+    if step.unverified:
+        parts.append(f"{step.unverified} awaiting verification")
     if step.failed:
         parts.append(f"{step.failed} failed")
     if step.ended_at is not None:

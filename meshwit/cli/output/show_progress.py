@@ -106,6 +106,8 @@ class LiveProgress:
     @staticmethod
     def _how_it_goes(step: ShownStep) -> str:
         parts = [f"{step.failed} failed"] if step.failed else []
+        if step.unverified:
+            parts.append(f"{step.unverified} awaiting verification")
         if step.ended_at is not None:
             parts.append(f"done in {duration_text(step.took_s)}")
         else:

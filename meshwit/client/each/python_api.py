@@ -43,6 +43,7 @@ def each(
     priority: int = 0,
     borrow: bool = False,
     verify_all: bool = False,
+    keep_unchecked: bool = False,
     on_row: Callable[[dict[str, Any]], object] = lambda _: None,
     **resources: Any,
 ) -> list[dict[str, Any]]:
@@ -86,7 +87,7 @@ def each(
     options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout)
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
-    queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all)
+    queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all, keep_unchecked=keep_unchecked)
     placement = Placement(requires, parse_resources(**resources), duplicates=duplicates, queue=queue)
     streams = job_streams(text, options, placement, log_warning, here=here)
     rows: dict[int, dict[str, Any]] = {}

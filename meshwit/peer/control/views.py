@@ -352,6 +352,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         waiting: why none are; empty if it does not wait.
         starts_at: when a waiting or `scheduled` job should start, in seconds since 1970; None if unknown.
         note: for a scheduled job, where it is stored and which runs were missed.
+        unverified: borrowed results of the running step that await verification; `done` does not count them.
     """
 
     id: str = ""
@@ -388,6 +389,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     waiting: str = ""
     starts_at: float | None = None
     note: str = ""
+    unverified: int = 0
 
     @property
     def label(self) -> str:

@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence, Set
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from meshwit.bench.allowed_functions import PICKLE
 from meshwit.codec import Buffer
 from meshwit.events import Borrowed
-from meshwit.model.display_text import one_line
+from meshwit.model.display_text import count_text, one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import LendingOffer, Outsider
 from meshwit.peer.control.api import PeerError
@@ -40,6 +40,13 @@ _FOR_LENDERS: Final = (
 )  # fmt: skip
 
 
+class _PinnedFile(NamedTuple):
+    """A lender's file, which is kept while one of the `items` that it came with awaits verification."""
+
+    size: int
+    items: set[int]
+
+
 class Borrowing:
     """The borrower's side of the exchange. Create it on the running loop."""
 
@@ -53,7 +60,8 @@ class Borrowing:
         self._known: dict[PeerId, Outsider] = {}
         self._unreported: dict[tuple[PeerId, int], int] = {}
         """By lender and open step, the number of items that it may still report."""
-        self._pinned: dict[tuple[PeerId, int], dict[str, int]] = {}
+        self._pinned: dict[tuple[PeerId, int], dict[str, _PinnedFile]] = {}
+        self._notes: dict[RunningJob, dict[str, str]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._leaders.on_borrowing, self._leaders.on_verdict = self._job_changed, self._apply
         contacts.on_lenders.append(self._refresh)
@@ -72,6 +80,7 @@ class Borrowing:
         """Offer no more lenders."""
         self._leaders.on_borrowing = lambda _: None
         self._offered.clear()
+        self._notes.clear()
         self._refresh()
 
     # --- jobs ------------------------------------------------------------------------------------------------------
@@ -79,9 +88,10 @@ class Borrowing:
     def _job_changed(self, job: RunningJob) -> None:
         if job not in self._leaders.jobs:
             self._offered.pop(job, None)
+            self._notes.pop(job, None)
         elif job not in self._offered:
-            self._offered[job] = {}
-            job.tell(Borrowed("", at=job.leader.elapsed(self._loop.time())))
+            self._offered[job], self._notes[job] = {}, {}
+            self._tell_notes(job, {"search": "" if self._contacts.lenders else "no lender has been found"})
         known = self._engine.registry.offer.activities
         used = [
             task_kinds(known[name] for name in each.activities) for each in self._offered if each.activities is not None
@@ -103,6 +113,7 @@ class Borrowing:
 
     def _update(self, job: RunningJob, offered: dict[PeerId, object]) -> None:
         now, lenders, perform = self._loop.time(), dict(self._contacts.lenders), partial(self._leaders.perform, job)
+        self._tell_notes(job, self._current_notes(job, offered))
         for peer in list(offered):
             if self._contacts.is_blocked(party := self._known[peer].party):
                 del offered[peer]
@@ -115,14 +126,39 @@ class Borrowing:
                 offered[peer], self._known[peer] = state, outsider
                 perform(job.leader.worker_joined(self._worker(job, outsider, offer), now))
 
+    def _current_notes(self, job: RunningJob, offered: Collection[PeerId]) -> dict[str, str]:
+        """Describe the lenders and boards; see `Borrowed.notes`."""
+        contacts = self._contacts
+        notes = {"search": ""} if contacts.lenders else {}
+        notes |= {str(peer): f"the lender {_device_name(self._known[peer])} has left" for peer in offered}
+        for peer, (outsider, offer) in contacts.lenders.items():
+            slots = count_text(offer.slots, "slot") if offer.slots else "no slots now"
+            notes[peer] = f"the lender {_device_name(outsider)} offers {slots}, for {', '.join(offer.kinds)}"
+        found = {outsider.party for outsider, _ in contacts.lenders.values()}
+        for search in contacts.places.searches.values():
+            board = search.board
+            if board.error and not board.is_connected and contacts.depends_on(board.id, found):
+                notes[board.id] = f"the board at {board.name} cannot be reached: {one_line(board.error, 200)}"
+            elif board.is_connected and board.id in self._notes.get(job, ()):
+                notes[board.id] = f"the board at {board.name} can be reached again"
+        return notes
+
+    def _tell_notes(self, job: RunningJob, notes: dict[str, str]) -> None:
+        known = self._notes.get(job, {})
+        if news := {key: note for key, note in notes.items() if known.get(key) != note}:
+            known |= news
+            job.tell(Borrowed("", notes=news, at=job.leader.elapsed(self._loop.time())))
+
     def _worker(self, job: RunningJob, outsider: Outsider, offer: LendingOffer) -> WorkerPeer:
-        peer, party, name = outsider.id, outsider.party, f"{outsider.name}/{outsider.id[1:5]}"
+        peer, party, name = outsider.id, outsider.party, _device_name(outsider)
         capabilities = {key: value for key, value in offer.capabilities.items() if key != PICKLE}
         return WorkerPeer(
             peer, name, min(offer.slots, SLOTS_MAX), capabilities | {"peer": name}, offer.controllers,
             partial(self._leaders.speeds.prior, peer), path=self._contacts.path(peer),
             lender=LoanTerms(
-                party, outsider.name, offer.kinds, self._secret, self._credit.items_from(party), job.verifies_all
+                party, outsider.name, offer.kinds, self._secret, record=self._credit.items_from(party),
+                verify_all=job.verifies_all, keep_unchecked=job.keeps_unchecked,
+                is_partner=self._contacts.is_partner(party),
             ),
         )  # fmt: skip
 
@@ -132,7 +168,7 @@ class Borrowing:
         elif outsider := self._known.get(verdict.peer):
             weighted_s = sum(seconds * self._weight(peer, verdict.cores) for peer, seconds in verdict.own_s.items())
             self._credit.acknowledge(outsider, verdict.items, weighted_s)
-            self._unpin((verdict.peer, verdict.step))
+            self._unpin((verdict.peer, verdict.step), set(verdict.released))
 
     def _weight(self, member: PeerId, cores: int) -> float:
         """The weighted device seconds in one second of a task on a member."""
@@ -193,13 +229,27 @@ class Borrowing:
         pinned = self._pinned.setdefault(key, {})
         if fresh := {name: max(size, 4096) for name, size in blobs if name not in pinned}:
             room = DISK_SHARE_MAX * shutil.disk_usage(self._engine.blobs.folder).free
-            if sum(sum(each.values()) for each in self._pinned.values()) + sum(fresh.values()) > room:
+            taken = sum(file.size for files in self._pinned.values() for file in files.values())
+            if taken + sum(fresh.values()) > room:
                 return "sent more files than this device's disk can hold for verification"
-            pinned |= fresh
-            for name in fresh:
+            for name, size in fresh.items():
+                pinned[name] = _PinnedFile(size, set())
                 self._engine.blobs.pin(name)
+        for name, _ in blobs:
+            pinned[name].items.update(results.items.numbers)
         return ""
 
-    def _unpin(self, key: tuple[PeerId, int]) -> None:
-        for name in self._pinned.pop(key, ()):
-            self._engine.blobs.unpin(name)
+    def _unpin(self, key: tuple[PeerId, int], released: Set[int] | None = None) -> None:
+        """Give up the files of a lender's step, or those that only `released` items need."""
+        pinned = self._pinned.pop(key, {})
+        for name, file in list(pinned.items()):
+            file.items.difference_update(released or ())
+            if released is None or not file.items:
+                del pinned[name]
+                self._engine.blobs.unpin(name)
+        if pinned:
+            self._pinned[key] = pinned
+
+
+def _device_name(lender: Outsider) -> str:
+    return f"{lender.name}/{lender.id[1:5]}"

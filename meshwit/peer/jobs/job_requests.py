@@ -229,7 +229,7 @@ class JobRequests:
             job.feed.watch(tell, after=0)  # the first ones came as it started
             self.known_jobs.programs.opened(job)
         if queue is not None and queue.borrow:
-            job.borrows, job.verifies_all = True, queue.verify_all
+            job.borrows, job.verifies_all, job.keeps_unchecked = True, queue.verify_all, queue.keep_unchecked
             self.engine.leader_service.on_borrowing(job)
         return stream
 

@@ -385,11 +385,12 @@ def _past_outcome(past: PastJob) -> tuple[JobScript, Outcome]:
 def _expected(progress: Progressed, elapsed_s: float) -> dict[str, Any]:
     """When the step ends, counted from now; nothing if it should have ended long ago."""
     passed_s, latest_s = max(0.0, elapsed_s - progress.at), progress.remaining_high_s
+    counts: dict[str, Any] = {"failed": progress.failed, "unverified": progress.unverified}
     if progress.remaining_s is None or (latest_s is not None and latest_s < passed_s):
-        return {"failed": progress.failed}
+        return counts
     names = ("remaining_s", "remaining_low_s", "remaining_high_s")
     times = {name: time_s for name in names if (time_s := getattr(progress, name)) is not None}
-    return {"failed": progress.failed, **{name: max(0.0, time_s - passed_s) for name, time_s in times.items()}}
+    return counts | {name: max(0.0, time_s - passed_s) for name, time_s in times.items()}
 
 
 def merged(own: list[JobView], others: list[JobView]) -> list[JobView]:

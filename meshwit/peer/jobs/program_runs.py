@@ -95,6 +95,7 @@ class ProgramRun:
             done=sum(each.done for each in self.progress.values()),
             total=sum(each.total for each in self.progress.values()),
             failed=sum(each.failed for each in self.progress.values()),
+            unverified=sum(progress.unverified for job, progress in self.progress.items() if job in self.open),
             leader=leader, submitter=leader, peers=dict(peers), program=True,
             submitter_id=self.ticket.device, title=self.ticket.title, priority=self.ticket.priority,
             interactive=self.ticket.interactive,

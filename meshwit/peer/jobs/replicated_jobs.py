@@ -176,6 +176,7 @@ class ReplicatedJobs:
             priority=queue.priority,
             borrow=queue.borrow,
             verify_all=queue.verify_all,
+            keep_unchecked=queue.keep_unchecked,
             guest=guest,
         )
         return spec, buffers
@@ -224,6 +225,7 @@ class ReplicatedJobs:
         running.started = spec.started_at
         running.submitter, running.ticket = spec.submitter, spec.ticket
         running.borrows, running.verifies_all = spec.borrow, spec.verify_all
+        running.keeps_unchecked = spec.keep_unchecked
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
         self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)

@@ -80,7 +80,12 @@ class Leader(abc.ABC):
 
     def worker_joined(self, worker: WorkerPeer, now: float) -> list[Effect]:
         """Add a worker, or update what it can do."""
+        steps = [step for step in self._dispatcher.steps.values() if not step.single] if worker.lender else []
+        before = [step.left_out.get(worker.name) for step in steps]
         self._dispatcher.joined(worker, now)
+        for step, known in zip(steps, before, strict=True):
+            if (reason := step.left_out.get(worker.name)) and reason != known:
+                self._notify(events.PeersLeftOut(step.activity, {worker.name: reason}, at=self.elapsed(now)))
         return self._after(now)
 
     def worker_left(self, peer: PeerId, now: float) -> list[Effect]:

@@ -174,17 +174,21 @@ class ReleaseResults(msgspec.Struct, frozen=True):
 
 
 class CreditLender(msgspec.Struct, frozen=True):
-    """Acknowledge accepted results. `own_s` is the time that they would have taken on members, at `cores` each."""
+    """Acknowledge accepted results. `own_s` is the time that they would have taken on members, at `cores` each.
+
+    The files of the items in `released` need no longer be kept for verification.
+    """
 
     peer: PeerId
     step: int
     items: int
     own_s: dict[PeerId, float]
     cores: int
+    released: list[int]
 
 
 class BlockLender(msgspec.Struct, frozen=True):
-    """Block a party after a confirmed mismatch."""
+    """Block a stranger after a confirmed mismatch."""
 
     party: str
     reason: str

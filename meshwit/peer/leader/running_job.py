@@ -67,7 +67,7 @@ class RunningJob:
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer it was submitted on.
         ticket: its place in the queue; None on a peer that stores no jobs.
-        borrows, verifies_all: see `JobOptions`.
+        borrows, verifies_all, keeps_unchecked: see `JobOptions`.
         activities: if it borrows, those of its steps so far; None before the first.
         failed_before: commands that failed before the job was resumed.
         waiting: `Leader.why_waiting` as of a few seconds ago.
@@ -100,7 +100,7 @@ class RunningJob:
         self.latest_file: events.ItemFile | None = None
         self.epoch = self.rank = 0
         self.released = False
-        self.borrows = self.verifies_all = False
+        self.borrows = self.verifies_all = self.keeps_unchecked = False
         self.activities: set[str] | None = None
         self.waiting = ""
         self.submitter: PeerId | None = None

@@ -366,7 +366,7 @@ class StreamLeader(Leader):
 
     def _report(self, now: float) -> None:
         self._report_due = None
-        done_by = {self._name_of(peer): count for peer, count in self._step.progress_by.items()}
+        done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
         total = event.total if self._closed else max(event.total, self._expected)
         event = msgspec.structs.replace(event, total=total, failed=max(event.failed, self._failed))

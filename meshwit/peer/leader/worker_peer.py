@@ -22,6 +22,8 @@ class LoanTerms(msgspec.Struct, frozen=True):
         kinds: the kinds of work that it offers.
         secret: keeps the lender from predicting the sample.
         record: the number of results that this mesh has accepted from the party.
+        verify_all, keep_unchecked: see `JobOptions`.
+        is_partner: the mesh has paired with the party, so only a person may block it.
     """
 
     party: str
@@ -30,6 +32,8 @@ class LoanTerms(msgspec.Struct, frozen=True):
     secret: bytes
     record: int = 0
     verify_all: bool = False
+    keep_unchecked: bool = False
+    is_partner: bool = False
 
 
 def _unknown_speed(_activity: str) -> RatePrior:

@@ -212,6 +212,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     guest: str = ""
     borrow: bool = False
     verify_all: bool = False
+    keep_unchecked: bool = False
 
     @property
     def ticket(self) -> JobTicket:

@@ -3,6 +3,8 @@
 import gzip
 import io
 import math
+import shutil
+import subprocess
 import zipfile
 
 import numpy as np
@@ -10,11 +12,17 @@ import pytest
 
 from meshwit.codec import Codec, CodecError, ColumnTable, ColumnValues
 from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.leader.verification import content_comparison
+from meshwit.peer.leader.verification.loans import Batch, Check
 from meshwit.peer.leader.verification.value_comparison import RunComparison, ValueComparison
 from meshwit.programs.messages import RunReply, pack
 from meshwit.workspace.entries import EntryKind, PathEntry, stored
 
 VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
+
+
+def difference(comparison, own, other):
+    return next(iter(comparison.differences(own, other).values()), "")
 
 
 @pytest.mark.parametrize(
@@ -30,13 +38,13 @@ VALUES, RUNS = ValueComparison(Codec()), RunComparison(Codec())
     ],
 )
 def test_only_floating_point_numbers_have_a_tolerance(own, close, wrong):
-    assert not VALUES.difference(own, close)
-    assert VALUES.difference(own, wrong)
+    assert not difference(VALUES, own, close)
+    assert difference(VALUES, own, wrong)
 
 
 def test_the_time_in_a_gzip_file_is_ignored():
-    assert not VALUES.difference(gzip.compress(b"a", mtime=1), gzip.compress(b"a", mtime=2))
-    assert VALUES.difference(gzip.compress(b"a", mtime=1), gzip.compress(b"b", mtime=1))
+    assert not difference(VALUES, gzip.compress(b"a", mtime=1), gzip.compress(b"a", mtime=2))
+    assert difference(VALUES, gzip.compress(b"a", mtime=1), gzip.compress(b"b", mtime=1))
 
 
 def png(pixels, _file):
@@ -62,10 +70,10 @@ def test_images_may_differ_by_noise_but_not_by_a_mark(encode, tmp_path):
     pixels = rng.uniform(0.2, 0.6, (90, 160, 3))
     marked, own = pixels.copy(), encode(pixels, file)
     marked[40:44, 40:44] = 1
-    assert not VALUES.difference(own, encode(pixels + rng.normal(0, 0.005, pixels.shape), file))
+    assert not difference(VALUES, own, encode(pixels + rng.normal(0, 0.005, pixels.shape), file))
     for other in (marked, pixels + 0.02, pixels[:-1]):
-        assert VALUES.difference(own, encode(other, file))
-    assert VALUES.difference(own, own[:200])
+        assert difference(VALUES, own, encode(other, file))
+    assert difference(VALUES, own, own[:200])
 
 
 def run(path=b"1.txt", content=b"a", kind=EntryKind.FILE, mode=0o644, **fields):
@@ -73,8 +81,8 @@ def run(path=b"1.txt", content=b"a", kind=EntryKind.FILE, mode=0o644, **fields):
 
 
 def test_runs_are_compared_by_their_output_and_files():
-    assert not RUNS.difference(run(), run(seconds=3, device="other", stderr=b"24 fps"))
-    assert all(RUNS.difference(run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
+    assert not difference(RUNS, run(), run(seconds=3, device="other", stderr=b"24 fps"))
+    assert all(difference(RUNS, run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
 
 
 def test_an_unusual_change_has_another_shape():
@@ -111,9 +119,67 @@ def test_a_few_bytes_of_a_lender_cannot_stand_for_many():
 
 def test_a_difference_says_where_it_is():
     own, other = (run(stdout=b"." * 1000 + host) for host in (b"north\n", b"\x1b[2J"))
-    assert RUNS.difference(own, other) == f"in 'stdout', '{'.' * 24}\\x1b[2J' instead of '{'.' * 24}north\\n'"
-    assert RUNS.difference(run(b"a.txt"), run(b"b.txt")) == "'a.txt' is missing"
-    assert RUNS.difference(run(b"a.bin", content=b"\0"), run(b"a.bin")) == "in 'a.bin', the content differs"
-    assert VALUES.difference([{"drag": 1.5}], [{"drag": 2.0}]) == "in 'drag', 2.0 instead of 1.5"
-    assert VALUES.difference([1, 2], [1]) == "1 value instead of 2"
-    assert VALUES.difference(1, 10**5000) == "the content differs"
+    assert difference(RUNS, own, other) == f"in stdout, '{'.' * 24}\\x1b[2J' instead of '{'.' * 24}north\\n'"
+    assert difference(RUNS, run(b"a.txt"), run(b"b.txt")) == "'a.txt' is missing"
+    assert difference(RUNS, run(b"a.bin", content=b"\0"), run(b"a.bin")) == "in 'a.bin', the content differs"
+    assert difference(VALUES, [{"drag": 1.5}], [{"drag": 2.0}]) == "in 'drag', 2.0 instead of 1.5"
+    assert difference(VALUES, [1, 2], [1]) == "1 value instead of 2"
+    assert difference(VALUES, 1, 10**5000) == "the content differs"
+
+
+def check(claimed, *at_home):
+    """What remains disputed after these runs at home, and whether a file was left to check."""
+    runs = [
+        pack(
+            RunReply(stdout=stdout, changes={path: PathEntry(EntryKind.FILE, data) for path, data in files.items()}),
+            [],
+            None,
+        )
+        for stdout, files in (claimed, *at_home)
+    ]
+    sample = Check(None, Batch(), runs[0])
+    for value in runs[1:]:
+        sample.add_run("home", value, RUNS)
+    return [part.name for part in sample.disputed], sample.is_conclusive(RUNS)
+
+
+def test_each_file_and_stdout_are_checked_separately():
+    home = [(b"took %d ms" % ms, {b"1.out": b"right", b"1.log": b"%d" % ms}) for ms in (503, 498)]
+    assert check((b"took 7 ms", {b"1.out": b"right", b"1.log": b"7"}), *home) == ([], True)
+    assert check((b"took 7 ms", {b"1.out": b"wrong", b"1.log": b"7"}), *home) == (["'1.out'"], True)
+    assert check((b"took 7 ms", {b"1.out": b"right", b"1.log": b"7", b"2.log": b""}), *home) == (["'2.log'"], True)
+
+
+def test_a_message_or_an_empty_file_does_not_vouch_for_a_random_file():
+    runs = [(b"done", {b"1.out": b"%d" % seed, b"1.ok": b""}) for seed in range(3)]
+    assert check(*runs) == ([], False)
+
+
+def test_a_file_whose_name_varies_is_not_held_against_a_lender():
+    runs = [(b"", {b"1.out": b"right", b"run-%d.log" % pid: b"ok"}) for pid in range(3)]
+    assert check(*runs) == ([], True)
+
+
+@pytest.mark.parametrize(("extension", "pixels_max"), [("mp4", 1 << 27), ("mkv", 1 << 20)])
+def test_a_video_may_be_encoded_with_other_threads_but_not_differently(extension, pixels_max, tmp_path, monkeypatch):
+    pytest.importorskip("av")
+    ffmpeg = shutil.which("ffmpeg") or pytest.skip("needs ffmpeg")
+    monkeypatch.setattr(content_comparison, "VIDEO_PIXELS_MAX", pixels_max)
+
+    def encode(*options, pitch=440):
+        sources = ["-f", "lavfi", "-i", "testsrc2=s=320x180,noise=alls=20:allf=t", "-f", "lavfi", "-i", f"sine={pitch}"]
+        output = ["-t", "1", "-g", "10", "-preset", "veryfast", "-crf", "28", "-threads", "1", *options]
+        subprocess.run(
+            [ffmpeg, "-v", "error", "-y", *sources, *output, file := tmp_path / f"a.{extension}"], check=True
+        )
+        return file.read_bytes()
+
+    own, threaded = encode(), encode("-threads", "6")
+    assert own != threaded and not difference(VALUES, own, threaded)
+    for other in (
+        encode("-crf", "34"),
+        encode("-vf", "drawbox=w=24:h=24:t=fill:c=white"),
+        encode(pitch=441),
+        own[:-900],
+    ):
+        assert difference(VALUES, own, other)

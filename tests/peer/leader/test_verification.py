@@ -6,6 +6,7 @@ import random
 import pytest
 
 from meshwit.outcome import JobState
+from meshwit.peer.leader.verification.verifier import BATCH_ITEMS_MIN
 from simulations.borrowing_job import BorrowingJob, ModelWorker, square
 from simulations.engine import Simulation
 
@@ -66,12 +67,59 @@ def test_a_result_of_another_type_is_always_recomputed():
     assert (job.finish(), job.blocked) == (RIGHT, {"a"})
 
 
-def test_work_that_is_not_reproducible_does_not_count_against_the_lender():
+def test_a_partner_whose_result_differs_leaves_the_job_but_is_not_blocked():
+    job = start(lender(false_after(0)), is_partner=True, steps=2)
+    assert (job.finish(), job.blocked, job.released) == (RIGHT, set(), [])
+    assert job.lenders[0].done < COUNT  # nothing of the second step
+    assert any("meshwit exchange block a" in line for line in job.incidents.lines())
+
+
+def test_results_that_cannot_be_checked_are_recomputed():
     calls = itertools.count()
-    job = start(lender(lambda _: next(calls)), home=lambda _: next(calls))
+    job = start(lender(lambda _: -1), home=lambda _: next(calls))
+    assert min(job.finish()) >= 0
+    assert (job.blocked, job.released) == (set(), [])
+    assert "--keep-unchecked" in totals(job)["reason"]
+
+
+def test_results_that_cannot_be_checked_are_used_on_request():
+    calls = itertools.count()
+    job = start(lender(lambda _: next(calls)), home=lambda _: next(calls), keep_unchecked=True)
     assert len(set(job.finish())) == COUNT
     assert (job.blocked, totals(job)["verified"], totals(job)["discarded"]) == (set(), 0, 0)
-    assert any("not reproducible" in line for line in job.incidents.lines())
+    assert job.released and totals(job)["unchecked"] == "the value"
+
+
+@pytest.mark.parametrize("is_honest", [True, False])
+def test_what_agrees_at_home_must_match_although_another_part_varies(is_honest):
+    calls = itertools.count()
+
+    def timed(error):
+        return lambda item: {"area": square(item) + error, "ms": next(calls)}
+
+    job = start(lender(timed(not is_honest)), home=timed(0), keep_unchecked=True)
+    assert [row["area"] for row in job.finish()] == RIGHT
+    assert (bool(job.released), bool(job.blocked)) == (is_honest, not is_honest)
+    assert totals(job)["unchecked"] == "'ms'" if is_honest else "in 'area'" in totals(job)["reason"]
+
+
+@pytest.mark.parametrize("record", [0, 10_000])
+def test_a_cancelled_job_keeps_its_verified_batches_and_counts_only_those(record):
+    job = start(borrowed := lender(task_s=3, record=record), home=square, simulation=(simulation := Simulation(1)))
+    job.workers[0].task_s = 3
+    simulation.run_until(lambda: borrowed.done >= 60, 600.0, 0.1)
+    simulation.run(simulation.now + 0.5)
+    assert totals(job)["items"] >= 30 and job.progress.unverified > 0
+    assert job.progress.peers["a"] == len(job.released)
+    assert job.progress.done == sum(job.progress.peers.values())
+
+
+def test_every_batch_has_a_sample():
+    job = start(lender(false_after(40), task_s=3, record=10_000), is_partner=True)
+    job.workers[0].task_s = 3
+    job.finish()
+    assert sum(result.value != square(result.number) for result in job.released) < BATCH_ITEMS_MIN + 4
+    assert job.leader.state is JobState.FAILED
 
 
 @pytest.mark.parametrize(("options", "reason"), [({"compute": fail}, "no licence"), ({"task_s": 1e6}, "idle for 30 s")])
@@ -130,12 +178,14 @@ def test_a_random_yes_or_no_is_recognised_although_most_runs_agree(seed):
     def hit(_):
         return int(rng.random() < 0.785)
 
-    job = start(lender(hit), home=hit)
+    job = start(lender(hit), home=hit, keep_unchecked=True)
     job.finish()
     assert (job.blocked, totals(job)["discarded"]) == (set(), 0)
 
 
 def test_sampling_continues_after_items_that_vary():
     calls = itertools.count()
-    job = start(lender(lambda _: -1), home=lambda item: square(item) if item >= 20 else next(calls))
+    job = start(
+        lender(lambda _: -1), home=lambda item: square(item) if item >= 20 else next(calls), keep_unchecked=True
+    )
     assert job.finish()[20:] == RIGHT[20:]

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from meshwit.model.ids import short
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.exchange.board.client import BoardClient
@@ -277,12 +277,16 @@ class ContactCommands:
             raise PeerError(f"the requirement is invalid: {error}") from None
         if not self._contacts.has_sources:
             raise PeerError("this mesh has no partner and no board", "see: meshwit exchange --help")
-        found, errors = {}, []
+        found: dict[PeerId, FoundOffer] = {}
+        errors: dict[PeerId, str] = {}
+        parties: set[str] = set()
 
         async def examine(search: LenderSearch, posting: Posting) -> None:
             offer, device, party = posting.offer, posting.record.owner, posting.party
             if offer is None and (contact := await search.link_to(posting)):
                 offer = contact.offer
+            if offer is not None:
+                parties.add(party)
             if offer is not None and matches(offer, requirement):
                 found[device] = FoundOffer(
                     self._settings.name_of(party), party in self._settings.partners, device, offer
@@ -293,11 +297,14 @@ class ContactCommands:
                 async with asyncio.timeout(WAIT_S):
                     await asyncio.gather(*(examine(search, each) for each in await search.find(text)))
             except (LinkError, TimeoutError) as error:
-                errors.append(f"{search.board.name}: {str(error) or 'not all lenders answered'}")
+                errors[search.board.id] = f"{search.board.name}: {str(error) or 'not all lenders answered'}"
 
         with self._contacts.visiting():
             await asyncio.gather(*map(ask, self._places.searches.values()))
-        return FoundOffers(sorted(found.values(), key=lambda each: (not each.partner, each.name, each.device)), errors)
+        offers = sorted(found.values(), key=lambda offer: (not offer.partner, offer.name, offer.device))
+        return FoundOffers(
+            offers, [text for board, text in errors.items() if self._contacts.depends_on(board, parties)]
+        )
 
     async def host(self, limits: BoardLimits | None) -> HostedBoard | None:
         """Open a public board on this device, or close it. Returns the board that it hosts now."""

@@ -99,6 +99,12 @@ class Contacts:
         """True if the mesh has paired with a party."""
         return party in self.settings.partners
 
+    def depends_on(self, board: PeerId, found: Collection[str]) -> bool:
+        """False for a partner's own board if the partner is among the parties that were `found` elsewhere."""
+        partners = self.settings.partners.items()
+        hosts = [party for party, partner in partners if board in (address.id for address in partner.boards)]
+        return board in self.settings.boards or any(party not in found for party in hosts)
+
     def proof(self) -> bytes:
         """This device's encoded `PartyProof`."""
         token = DeviceKey(self.pairing.seed) if self.pairing else None

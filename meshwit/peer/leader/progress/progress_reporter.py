@@ -185,13 +185,14 @@ class ProgressReporter:
         """Report how far a Grid step is."""
         progress = self._progress.get(step.number)
         if progress is not None:
-            done_by = {self._name_of(peer): step.shown(count) for peer, count in step.progress_by.items()}
+            done_by = {self._name_of(peer): step.shown(count) for peer, count in step.done_by.items()}
             event = progress.event(step, done_by, self._elapsed(now), now)
             if step.settings.grouping:
                 event = msgspec.structs.replace(
                     event,
                     done=step.shown(event.done),
                     total=step.shown(event.total),
+                    unverified=step.shown(event.unverified),
                     rate=float(step.shown(event.rate)),
                 )
             self._notify(event)

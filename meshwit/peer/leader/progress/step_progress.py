@@ -29,15 +29,15 @@ class StepProgress:
         while len(self._seen) > 1 and self._seen[1][0] <= now - RATE_WINDOW_S:
             self._seen.popleft()
         since, before = self._seen[0]
-        done = step.done + sum(step.held.values())
-        rate = (done - before) / (now - since) if now > since else 0.0
+        done = step.done + step.awaiting_count
+        rate = max(0, done - before) / (now - since) if now > since else 0.0
         self._seen.append((now, done))
         estimate = step.remaining.estimate(step.total - done, step.slots)
         likely, low, high = estimate if estimate is not None else (None, None, None)
         return Progressed(
             at=at,
             step=self.number,
-            done=done,
+            done=step.done,
             failed=step.failed,
             total=step.total,
             rate=rate,
@@ -45,4 +45,5 @@ class StepProgress:
             remaining_low_s=low,
             remaining_high_s=high,
             peers=peers,
+            unverified=step.awaiting_count,
         )

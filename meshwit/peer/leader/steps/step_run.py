@@ -127,8 +127,8 @@ class StepRun:
         """Those that have ever joined the step."""
         self.dismissed: set[PeerId] = set()
         """Lenders that may not join it again."""
-        self.held: dict[PeerId, int] = {}
-        """The number of each lender's results that wait for the end of verification."""
+        self.awaiting_count = 0
+        """Results of lenders that await verification. They do not count as `done`."""
         self.is_complete = complete
         self.builders: set[PeerId] = set()
         """Peers that may hand back a failed item while they build an environment for it."""
@@ -201,11 +201,6 @@ class StepRun:
         if not self.lenders:  # asked of every step after every report
             return bool(self.workers or self.away)
         return any(peer not in self.lenders for peer in (*self.workers, *self.away))
-
-    @property
-    def progress_by(self) -> dict[PeerId, int]:
-        """As `done_by`, with the held results."""
-        return self.done_by | {peer: self.done_by.get(peer, 0) + count for peer, count in self.held.items()}
 
     def slots_of(self, granted: int) -> int:
         """Slots that this step may use, of those that a peer granted."""

@@ -7,6 +7,7 @@ import math
 import operator
 import posixpath
 import re
+import stat
 from collections import Counter
 from collections.abc import Hashable
 from typing import TYPE_CHECKING, Any, Final
@@ -16,11 +17,11 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.codec import Codec
 from meshwit.lazy import lazy_module
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
-from meshwit.peer.leader.verification.loans import IncomparableError
+from meshwit.peer.leader.verification.loans import IncomparableError, Part
 from meshwit.programs.messages import RunReply, unpack
-from meshwit.workspace.entries import Content, StoredContent
+from meshwit.workspace.entries import Content, EntryKind, StoredContent, content_size
 
 if TYPE_CHECKING:
     import numpy as np
@@ -31,6 +32,8 @@ TOLERANCES: Final = {2: 1e-2, 4: 1e-4, 8: 1e-9}
 """Relative, by the bytes of a floating-point number."""
 EXCERPT_CHARS: Final = 48
 _UNUSUAL_PATH: Final = re.compile(rb"(^|/)([./]|$)|[\\:\0]")
+_WHOLE: Final = Part("the value", "value")
+_STDOUT: Final = Part("stdout", "stdout")
 _OF_THE_RUN: Final = ("seconds", "device", "stderr")
 """Entries in the row of a program that differ from run to run."""
 
@@ -50,9 +53,26 @@ class ValueComparison:
         wire = self._codec.registered(type(value))
         return (wire.tag, self.shape(wire.encode(value))) if wire else type(value).__name__
 
-    def difference(self, own: Any, other: Any) -> str:
+    def parts(self, value: Any) -> dict[Part, object]:
+        """The entries of a map, or else the whole value."""
+        if isinstance(value, dict) and value and all(isinstance(key, str) for key in value):
+            return {Part(repr(key), ("entry", key)): content for key, content in value.items()}
+        return {_WHOLE: value}
+
+    def files(self, value: Any) -> set[Part]:
         """See `Comparison`."""
-        return self._first_difference(own, other)
+        return {part for part, content in self.parts(value).items() if isinstance(content, Blob) and content.size}
+
+    def differences(self, own: Any, other: Any) -> dict[Part, str]:
+        """See `Comparison`."""
+        ours, theirs, found = self.parts(own), self.parts(other), {}
+        for part in ours | theirs:
+            name = one_line(part.name, 2 * EXCERPT_CHARS)
+            if part not in ours or part not in theirs:
+                found[part] = f"{name} is {'missing' if part in ours else 'extra'}"
+            elif text := self._first_difference(ours[part], theirs[part]):
+                found[part] = text if part == _WHOLE else f"in {name}, {text}"
+        return found
 
     def _first_difference(self, own: Any, other: Any) -> str:
         if type(own) is type(other) and not isinstance(own, Blob):
@@ -100,9 +120,22 @@ class RunComparison(ValueComparison):
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
         return len(value), changes, ValueComparison(self._codec).shape(row)
 
-    def difference(self, own: Any, other: Any) -> str:
+    def parts(self, value: Any) -> dict[Part, object]:
+        """Standard output, each changed path, and the parts of a script's value."""
+        reply, contents, row = _read_run(value)
+        changes = {
+            _path_part(path): (entry.kind, entry.mode & stat.S_IXUSR, contents[path])
+            for path, entry in reply.changes.items()
+        }
+        return {_STDOUT: contents[None], **changes, **super().parts(row)}
+
+    def files(self, value: Any) -> set[Part]:
         """See `Comparison`."""
-        return self._first_difference(_read_run(own)[1:], _read_run(other)[1:])
+        return {
+            _path_part(path)
+            for path, entry in _read_run(value)[0].changes.items()
+            if entry.kind in (EntryKind.FILE, EntryKind.APPENDED) and entry.content and content_size(entry.content)
+        }
 
 
 def run_failure(value: Any) -> str:
@@ -123,13 +156,20 @@ def with_device(value: Any, name: str) -> Any:
     return mark, row | {"device": name} if isinstance(row, dict) and "device" in row else row, reply
 
 
+def _path_part(path: bytes) -> Part:
+    return Part(repr(path.decode(errors="surrogateescape")), _path_shape(path))
+
+
 def _path_shape(path: bytes) -> Hashable:
     extension = posixpath.splitext(path)[1].translate(None, b"0123456789")
     return extension, path.count(b"/"), bool(_UNUSUAL_PATH.search(path))
 
 
-def _read_run(value: Any) -> tuple[RunReply, object, object]:
-    """The reply, its outputs and the script's value. Raises KeyError for a blob that was not sent with it."""
+def _read_run(value: Any) -> tuple[RunReply, dict[bytes | None, object], object]:
+    """The reply, the contents by path (None for stdout), and the script's value.
+
+    Raises KeyError for a blob that was not sent with it.
+    """
     _, row, (packed,) = (None, None, [value]) if len(value) == 2 else value
     reply, blobs = unpack(packed, RunReply), {each.hash: each for each in packed[1]}
 
@@ -137,10 +177,10 @@ def _read_run(value: Any) -> tuple[RunReply, object, object]:
         return blobs[content.hash] if isinstance(content, StoredContent) else content
 
     bound(reply.stderr)
-    changes = {path: (each.kind, bound(each.content)) for path, each in reply.changes.items()}
+    contents = {None: bound(reply.stdout)} | {path: bound(entry.content) for path, entry in reply.changes.items()}
     if isinstance(row, dict):
         row = {name: type(each).__name__ if name in _OF_THE_RUN else each for name, each in row.items()}
-    return reply, ({"stdout": bound(reply.stdout)}, changes), row
+    return reply, contents, row
 
 
 def _contrast(own: Any, other: Any) -> str:

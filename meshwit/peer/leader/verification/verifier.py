@@ -1,24 +1,33 @@
 """Decides which results of lenders a job uses. Core.
 
-A result cannot be taken back once it is recorded, written or printed. So a lender's results are held until its step
-has nothing else to run and every sampled item has been recomputed. For a sampled item, the member's result is used.
-A lender's failures never count: those items run on a member.
+A result cannot be taken back once it is recorded, written or printed. So a lender's results are held in batches, and
+a batch is released when its sample has been recomputed. For a sampled item, the member's result is used. Every part
+of a result on which runs on members agree must match. A lender's failures never count: those items run on a member.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Final
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from itertools import islice
+from typing import Any, Final
 
 from meshwit import events
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.leader.effects import BlockLender, CreditLender, Effect, EmitEvent, ItemResult, ReleaseResults
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepRun
-from meshwit.peer.leader.verification.loans import BorrowingStep, Check, Comparison, IncomparableError, Loan
+from meshwit.peer.leader.verification.loans import (
+    Batch,
+    BorrowingStep,
+    Check,
+    Comparison,
+    IncomparableError,
+    Loan,
+    Part,
+)
 from meshwit.peer.leader.verification.sampling import draw, sampling_chance
 from meshwit.peer.sched.ledger import ItemState
 
@@ -30,6 +39,13 @@ MATCHES_MIN: Final = 2
 """Before any result of a loan is used. A lender can predict only the first."""
 VARIED_MIN: Final = 3
 """This many samples that vary at home take the place of the matches."""
+BATCH_ITEMS_MIN: Final = 8
+BATCH_ITEMS_MAX: Final = 100
+BATCH_SHARE: Final = 0.2
+BATCH_MIN_S: Final = 2.0
+"""A batch closes when it is this old and has this share of the lender's results, within these limits. Smaller batches
+need more recomputation, since each has a sample; larger ones lose more work when a job is cancelled."""
+UNCHECKED_SHOWN_MAX: Final = 5
 FAILURES_MAX: Final = 3
 """A lender leaves the step when its failures exceed its results by this many."""
 HELD_BYTES_MAX: Final = 1 << 30
@@ -77,6 +93,7 @@ class ResultVerifier:
             return [], []
         step, ledger = self._step(run), run.scheduler.ledger
         loan = step.loans.setdefault(peer, Loan(peer, run.lenders[peer]))
+        self._names[loan.lender.party] = loan.lender.name
         given = {each.number: each for each in results if ledger.is_held_by(each.number, peer)}
         shapes = {item: comparison.shape(each.value) for item, each in given.items() if item not in failed}
         good = [given[item] for item, shape in shapes.items() if shape is not None and item not in step.at_home]
@@ -89,16 +106,19 @@ class ResultVerifier:
         for item in unused:
             loan.failed += shapes.get(item) is None
             step.recompute(item)
-        for each, took in zip(good, seconds, strict=True):
-            loan.held[each.number] = each._replace(seconds=took), (shape := shapes[each.number])
-            if self._is_sampled(run, loan, each.number) or shape not in loan.shapes:
-                step.sample(loan, each.number)
+        batch = loan.open
+        for result, took in zip(good, seconds, strict=True):
+            batch.held[result.number] = result._replace(seconds=took), (shape := shapes[result.number])
+            if self._is_sampled(run, loan, result.number) or shape not in loan.shapes:
+                step.sample(loan, batch, result.number)
             loan.shapes.add(shape)
+            batch.opened_at = min(batch.opened_at, now)
         loan.received += len(good)
-        loan.held_bytes += size
+        batch.items += items
+        batch.size_bytes += size if good else 0
         if loan.failed >= loan.received + FAILURES_MAX:
             self._dismiss(run, peer, f"failed {count_text(loan.failed, 'item')}: {error}".removesuffix(": "), now)
-        elif loan.held_bytes > HELD_BYTES_MAX / len(step.loans):
+        elif sum(held.size_bytes for held in loan.batches) > HELD_BYTES_MAX / len(step.loans):
             self._dismiss(run, peer, "has sent as many results as can be held for verification", now)
         return items, seconds
 
@@ -120,7 +140,7 @@ class ResultVerifier:
         step, withheld = self._step(run), set()
         for each in results:
             if not run.scheduler.ledger.is_held_by(each.number, peer):
-                if each.number in step.checks or any(each.number in loan.held for loan in step.loans.values()):
+                if step.awaits(each.number):
                     withheld.add(each.number)  # a duplicate run that the lender won
             elif (check := step.checks.get(each.number)) and self._needs_rerun(
                 step, check, peer, each, comparison, now
@@ -136,74 +156,97 @@ class ResultVerifier:
         loan, shape = check.loan, comparison.shape(own.value)
         if shape is None:
             return False
+        was_disputed = bool(check.disputed)
         try:
-            varies = bool(check.members and comparison.difference(check.first, own.value))
-            difference = "" if varies else comparison.difference(own.value, check.claimed)
+            check.add_run(peer, own.value, comparison)
         except IncomparableError as reason:
             self.reject(loan.lender.party, f"sent results that cannot be compared: {reason}", now)
             return False
-        if not difference:
-            del step.checks[own.number]
-            step.own_shapes.add(shape)
-            step.varies |= varies
-            loan.matched += not varies
-            loan.varied += varies
-            loan.confirming_s = 0.0 if varies else loan.confirming_s
-            loan.unreported.update(items=1, verified=not varies, not_reproducible=varies)
+        step.varying_kinds |= {part.kind for part in check.varying}
+        if not check.disputed:
+            loan.confirming_s = 0.0 if was_disputed else loan.confirming_s
             loan.own_s[peer] = loan.own_s.get(peer, 0.0) + own.seconds
+            step.own_shapes.add(shape)
+            self._pass(step, own.number, check.is_conclusive(comparison), now)
             return False
-        check.first = check.first if check.members else own.value
-        check.members.append(peer)
         loan.confirming_s += own.seconds
-        if (runs := len(check.members)) < (
-            CONFIRMING_RUNS_MAX if loan.confirming_s < CONFIRMING_S else CONFIRMING_RUNS_MIN
-        ):
+        if len(check.members) < (CONFIRMING_RUNS_MAX if loan.confirming_s < CONFIRMING_S else CONFIRMING_RUNS_MIN):
             return True
-        devices = count_text(len(set(check.members)), "device")
-        mismatch = f"sent a result for item {own.number} that differs from {runs} equal runs on {devices} of this mesh"
-        if not step.varies:
-            self._block(loan, mismatch)  # all members can read this reason, so it quotes no result
-        self.reject(loan.lender.party, f"{mismatch} ({difference})", now, blocked=not step.varies)
+        self._confirm_mismatch(step, check, own.number, comparison.files(own.value), now)
         return False
 
     # --- consequences ----------------------------------------------------------------------------------------------
 
-    def _block(self, loan: Loan, reason: str) -> None:
-        self._effects.append(BlockLender(loan.lender.party, reason))
-        if used := self._used_unverified[loan.lender.party]:
+    def _pass(self, step: BorrowingStep, item: int, is_conclusive: bool, now: float) -> None:
+        """End a check that found no mismatch."""
+        check = step.checks.pop(item)
+        loan = check.loan
+        check.batch.pending.remove(item)
+        check.batch.passed += 1
+        loan.matched += is_conclusive
+        loan.varied += not is_conclusive
+        loan.unreported.update(items=1, verified=is_conclusive, not_reproducible=not is_conclusive)
+        varying = {part.kind: part.name for part in sorted(check.varying, key=lambda part: part.name)}
+        if is_conclusive or loan.lender.keep_unchecked:
+            loan.unchecked = varying | loan.unchecked
+            return
+        reason = (
+            f"cannot be checked, because runs in this mesh differ from each other in {_listed(varying.values())}; "
+            "--keep-unchecked would use its results anyway"
+        )
+        self._dismiss(step.run, loan.peer, reason, now)
+        self._discard(step, loan, reason, now)
+
+    def _confirm_mismatch(self, step: BorrowingStep, check: Check, item: int, files: Set[Part], now: float) -> None:
+        lender = check.loan.lender
+        runs, devices = len(check.members), count_text(len(set(check.members)), "device")
+        mismatch = f"sent a result for item {item} that differs from {runs} equal runs on {devices} of this mesh"
+        certain = [text for part, text in check.disputed.items() if part.kind not in step.varying_kinds]
+        difference = next(iter(certain or check.disputed.values()))
+        if blocked := bool(certain) and not lender.is_partner:
+            self._effects.append(BlockLender(lender.party, mismatch))  # all members can read it, so it quotes no result
+        if (certain or check.disputed.keys() & files) and (used := self._used_unverified[lender.party]):
             self.failure = (
-                f"the lender {loan.lender.name} is blocked ({reason}), and this job has already used "
+                f"the lender {lender.name} {mismatch} ({difference}), and this job has already used "
                 f"{count_text(used, 'unverified result')} from it. Run all of the job again; resuming would keep them"
             )
+        self.reject(lender.party, f"{mismatch} ({difference})", now, blocked=blocked, differed=True)
 
-    def reject(self, party: str, reason: str, now: float, *, blocked: bool = False) -> None:
-        """Recompute the unverified results of all devices of a party, and give them no more work."""
+    def reject(self, party: str, reason: str, now: float, *, blocked: bool = False, differed: bool = False) -> None:
+        """Recompute the unverified results of all devices of a party, and give them no more work in this job."""
         self._dispatcher.drop_party(party, now)
         if used := self._used_unverified.pop(party, 0):
             reason += f", after the job had used {count_text(used, 'unverified result')} from it"
-            event = events.Borrowed(self._names[party], reason=reason, blocked=blocked, at=self._elapsed(now))
+        if party in self._names:
+            at = self._elapsed(now)
+            event = events.Borrowed(self._names[party], reason=reason, blocked=blocked, differed=differed, at=at)
             self._effects.append(EmitEvent(event))
         for step in self._steps.values():
-            for loan in [each for each in step.loans.values() if each.lender.party == party]:
-                del step.loans[loan.peer]
-                sampled = [item for item, check in step.checks.items() if check.loan is loan]
-                for item in sampled:
-                    del step.checks[item]
-                for item in loan.held:
-                    step.recompute(item)
-                loan.unreported.update(items=(count := len(sampled) + len(loan.held)), discarded=count)
-                self._report(step.run, loan, now, reason, blocked)
+            for loan in [loan for loan in step.loans.values() if loan.lender.party == party]:
+                self._discard(step, loan, "", now)
+
+    def _discard(self, step: BorrowingStep, loan: Loan, reason: str, now: float) -> None:
+        del step.loans[loan.peer]
+        loan.unreported.update(items=loan.awaiting_count, discarded=loan.awaiting_count)
+        for batch in loan.batches:
+            for item in batch.pending:
+                del step.checks[item]
+            for item in batch.held:
+                step.recompute(item)
+        self._report(step.run, loan, now, reason)
 
     def _dismiss(self, run: StepRun, peer: PeerId, reason: str, now: float) -> None:
         self._dispatcher.dismiss(run, peer, reason, now)
         peers = {self._dispatcher.names[peer]: reason}
         self._effects.append(EmitEvent(events.PeersLeftOut(run.activity, peers, at=self._elapsed(now))))
 
-    def _report(self, run: StepRun, loan: Loan, now: float, reason: str = "", blocked: bool = False) -> None:
-        counts = {name: run.shown(int(count)) for name, count in loan.unreported.items()}
-        event = events.Borrowed(loan.lender.name, reason=reason, blocked=blocked, at=self._elapsed(now), **counts)
+    def _report(self, run: StepRun, loan: Loan, now: float, reason: str = "") -> None:
+        counts: dict[str, Any] = {name: run.shown(int(count)) for name, count in loan.unreported.items()}
+        unchecked = _listed(loan.unchecked.values())
+        event = events.Borrowed(loan.lender.name, reason=reason, unchecked=unchecked, at=self._elapsed(now), **counts)
         self._effects.append(EmitEvent(event))
         loan.unreported.clear()
+        loan.unchecked.clear()
 
     # --- progress --------------------------------------------------------------------------------------------------
 
@@ -222,14 +265,16 @@ class ResultVerifier:
         for step in self._steps.values():
             while step.waiting and step.run.settled(step.waiting[0]):
                 step.waiting.popleft()
-            if step.waiting or step.run.scheduler.unsettled:
-                step.drained_at = None
-            else:
-                self._conclude(step, now)
+            self._reject_hidden_failures(step, now)
+            is_drained = self._is_drained(step, now)
+            for loan in step.loans.values():
+                self._advance_batches(step, loan, is_drained, now)
+            if is_drained and not step.waiting:
+                step.at_home.clear()
         for step in self._steps.values():
             self._assign(step, now)
             self._limit_waiting(step, now)
-            step.run.held = {peer: len(loan.held) for peer, loan in step.loans.items() if loan.held}
+            step.run.awaiting_count = sum(loan.awaiting_count for loan in step.loans.values())
 
     def _assign(self, step: BorrowingStep, now: float) -> None:
         run, waiting = step.run, step.waiting
@@ -264,41 +309,70 @@ class ResultVerifier:
             self.due = min(at, self.due or at)
         return at <= now
 
-    def _conclude(self, step: BorrowingStep, now: float) -> None:
-        """Release the held results of an idle step, unless more must be sampled first."""
-        while step.checks:
-            item, check = next(iter(step.checks.items()))
-            self.reject(check.loan.lender.party, f"sent a result for item {item}, which failed in this mesh", now)
+    def _reject_hidden_failures(self, step: BorrowingStep, now: float) -> None:
+        """A sampled item that ended without a verdict has failed on the members."""
+        is_idle = not (step.waiting or step.run.scheduler.unsettled)
+        closed = [item for loan in step.loans.values() if loan.closed for item in islice(loan.closed.pending, 1)]
+        for item in list(step.checks) if is_idle else filter(step.run.settled, closed):
+            if check := step.checks.get(item):
+                self.reject(check.loan.lender.party, f"sent a result for item {item}, which failed in this mesh", now)
+
+    def _is_drained(self, step: BorrowingStep, now: float) -> bool:
+        """True if a step has had nothing to run for `grace_s`, so that no batch can grow."""
+        if step.waiting or step.run.scheduler.unsettled:
+            step.drained_at = None
+            return False
         if step.drained_at is None:
             step.drained_at = now
-        if any(loan.held for loan in step.loans.values()) and not self._is_due(step.drained_at + self.grace_s, now):
-            return
-        for loan in step.loans.values():
-            self._complete_sample(step, loan)
-        if step.waiting:
-            return
-        step.at_home.clear()
-        for loan in step.loans.values():
-            if loan.held or loan.unreported:
-                self._release(step.run, loan, now)
+        holds = any(batch.held for loan in step.loans.values() for batch in loan.batches)
+        return not holds or self._is_due(step.drained_at + self.grace_s, now)
 
-    def _complete_sample(self, step: BorrowingStep, loan: Loan) -> None:
+    def _advance_batches(self, step: BorrowingStep, loan: Loan, is_drained: bool, now: float) -> None:
+        """Close, sample and release a lender's batches, as far as possible."""
+        while loan.closed or (loan.open.items and (is_drained or self._is_full(step, loan, now))):
+            if loan.closed is None:
+                loan.closed, loan.open = loan.open, Batch()
+            if not loan.closed.pending:
+                self._complete_sample(step, loan, loan.closed)
+            if loan.closed.pending or self._is_disputed(step, loan.lender.party):
+                return
+            self._release(step.run, loan, loan.closed, now)
+            loan.closed = None
+
+    def _is_full(self, step: BorrowingStep, loan: Loan, now: float) -> bool:
+        batch = loan.open
+        if batch.size_bytes > HELD_BYTES_MAX / len(step.loans) / 4:
+            return True
+        count = min(max(BATCH_ITEMS_MIN, BATCH_SHARE * loan.received), BATCH_ITEMS_MAX)
+        has_left = loan.peer not in step.run.workers
+        return (has_left or len(batch.items) >= count) and self._is_due(batch.opened_at + BATCH_MIN_S, now)
+
+    def _is_disputed(self, step: BorrowingStep, party: str) -> bool:
+        """True while members repeat an item for which the party sent something else."""
+        return any(check.disputed and check.loan.lender.party == party for check in step.checks.values())
+
+    def _complete_sample(self, step: BorrowingStep, loan: Loan, batch: Batch) -> None:
         """Sample all results of shapes that no member has produced, and otherwise one more if there are too few."""
-        items = [item for item, (_, shape) in loan.held.items() if shape not in step.own_shapes]
-        if loan.held and not items and loan.matched < MATCHES_MIN and loan.varied < VARIED_MIN:
-            items = [min(loan.held, key=lambda item: draw(loan.lender.secret, step.run.number, item))]
+        items = [item for item, (_, shape) in batch.held.items() if shape not in step.own_shapes]
+        has_enough = batch.passed and (loan.matched >= MATCHES_MIN or loan.varied >= VARIED_MIN)
+        if batch.held and not (items or has_enough):
+            items = [min(batch.held, key=lambda item: draw(loan.lender.secret, step.run.number, item))]
         for item in items:
-            step.sample(loan, item)
+            step.sample(loan, batch, item)
 
-    def _release(self, run: StepRun, loan: Loan, now: float) -> None:
-        results = [each for each, _ in loan.held.values()]
-        loan.held, loan.held_bytes = {}, 0
-        self._names[loan.lender.party] = loan.lender.name
+    def _release(self, run: StepRun, loan: Loan, batch: Batch, now: float) -> None:
+        results = [result for result, _ in batch.held.values()]
         self._used_unverified[loan.lender.party] += len(results)
         loan.unreported["items"] += len(results)
-        count = loan.unreported["items"]
+        if not (count := loan.unreported["items"]):
+            return
         own_s = {peer: seconds * count / (loan.matched + loan.varied) for peer, seconds in loan.own_s.items()}
-        self._effects.append(CreditLender(loan.peer, run.number, count, own_s, run.settings.resources.cores))
+        cores = run.settings.resources.cores
+        self._effects.append(CreditLender(loan.peer, run.number, count, own_s, cores, batch.items))
         self._report(run, loan, now)
         if results:
             self._effects.append(ReleaseResults(run.number, loan.peer, results))
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(one_line(name, 60) for name in islice(names, UNCHECKED_SHOWN_MAX))
