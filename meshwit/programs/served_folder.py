@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.blob import BlobSource, size_text
+from meshwit.programs.call_queries import Location
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.workspace.changes import ChangeSet
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
@@ -75,6 +76,8 @@ class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     conflicts: list[str] = []
     program: str = ""
     append_only: list[bytes] = []
+    locations: list[Location] = []
+    """For `Locate`."""
 
 
 def stored_contents(entries: Entries) -> list[tuple[str, int]]:

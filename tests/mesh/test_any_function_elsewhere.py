@@ -494,7 +494,7 @@ print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() f
     assert [re.sub(r"\n+", "\n", each).replace("at d1]", "at d0]") for each in json.loads(line)] == PRINTED
 
 
-def test_a_file_that_stays_in_the_temporary_folder_of_another_device_is_named(three, program):
+def test_a_file_that_stays_in_a_shared_temporary_folder_needs_no_warning(three, program):
     text = """
 import tempfile
 
@@ -508,9 +508,7 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     for file in set(executor.map(write, range(6))):
         file.unlink()
 """
-    lines = printed(three[0], program, "-c", START + text)[1].splitlines()
-    assert lines and len(lines) < 6
-    assert all(re.match(r"\[\d at d1\] .*left-\d+ stays on this device", line) for line in lines)
+    assert printed(three[0], program, "-c", START + text)[1] == ""
 
 
 def test_a_module_that_is_written_later_reaches_other_devices(three, program):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
+import tempfile
 import threading
 import uuid
 from collections.abc import Callable, Sequence
@@ -36,6 +37,7 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import loaded, plain_value, with_own_arrays, with_short_head
+from meshwit.programs.call_queries import locate
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.program_modules import MODULES
 from meshwit.pycall.caller_state.program_state import (
@@ -430,7 +432,7 @@ class CallStreams:
         """Describe the caller. Only devices that run pickled calls get its modules."""
         archive = MODULES.current() if self._peer is not None and form.activity == PICKLED.activity else b""
         modules = [self._kept(archive)] if archive else []
-        return current_program(
+        program = current_program(
             self._initializer,
             self.id,
             [(blob.hash, blob.size) for blob in modules],
@@ -438,6 +440,9 @@ class CallStreams:
             self._per_process,
             reuses_processes=self.reuses_processes,
         )
+        if self._peer is None:
+            return program
+        return msgspec.structs.replace(program, temporary_identity=locate(tempfile.gettempdir()).identity)
 
     def _shortened(self, program: CallingProgram) -> CallingProgram:
         """The caller's description for a peer message, with large fields as blobs."""

@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from pathlib import Path, PurePosixPath, PureWindowsPath
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -25,7 +25,7 @@ from meshwit.files.ledger import (
 )
 from meshwit.files.overwrite_protection import RunStart
 from meshwit.lazy import lazy_module
-from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_environment import CallerEnvironment, adopt_variables
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
 from meshwit.peer.exec.messages import UnfitWorkerError
@@ -38,6 +38,7 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
+from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.loaded_code import LoadedCode
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
@@ -137,6 +138,7 @@ class WorkerEnvironment(Codec):
                 needed, files = [*self._stores, self._scratch], file_accesses.FileAccesses(workspace, self._blobs)
                 self.foreign_files = ForeignFiles(workspace.folder, needed, self._scratch / MODULES, files)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
+            self.foreign_files.outside.adopt(calling)
         if path != self._path:
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
             self._path = path
@@ -155,8 +157,8 @@ class WorkerEnvironment(Codec):
         """Apply the caller's environment variables, except paths when on another device."""
         wanted = dict(calling["environment"])
         if not calling["folder"]:
-            own = {name: text for name, text in self._variables.items() if _keeps_local_value(text, wanted.get(name))}
-            wanted = {**wanted, **own}
+            wanted, dropped = adopt_variables(self._variables, wanted)
+            watch_variables({name: value for name, value in dropped.items() if name not in wanted})
         self._set_variables(wanted)
 
     def with_environment(self, given: CallerEnvironment, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -280,13 +282,6 @@ class WorkerEnvironment(Codec):
                 raise TypeError(f"{activity} did not return a value of type {code.returns}: {reason}") from None
 
         return checked
-
-
-def _keeps_local_value(own: str, wanted: str | None) -> bool:
-    """True if a local variable is kept: the caller has none of that name, or either value is a path."""
-    return wanted is None or any(
-        PurePosixPath(each).is_absolute() or PureWindowsPath(each).is_absolute() for each in (own, wanted)
-    )
 
 
 _workshop: WorkerEnvironment | None = None

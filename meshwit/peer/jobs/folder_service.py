@@ -27,13 +27,14 @@ from meshwit.peer.leader.worker_reports import Fetch
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
+from meshwit.programs.call_queries import CallQuery, Conclude, ListRecent, Locate, locate_for_caller, recent_entries
 from meshwit.programs.served_folder import Commit, FolderAnswer, FolderQuery, Read, ServedFolder, stored_contents
 from meshwit.workspace.entries import PathEntry
 
 CACHED_BYTES_MAX: Final = 64 * 1024 * 1024
 _ENTRY_BYTES: Final = 500
 _SECRET_BYTES: Final = 32
-_queries: Final = msgspec.msgpack.Decoder(FolderQuery)
+_queries: Final = msgspec.msgpack.Decoder(FolderQuery | CallQuery)
 
 
 class FolderService:
@@ -102,8 +103,15 @@ class FolderService:
         job = self._leader.job_of_step(request.step) if self._is_own(peer) else None
         if not (job and isinstance(stream := job.leader, StreamLeader) and job.calling and job.calling.folder):
             return FolderAnswer(refusal="the caller's folder is not available")
+        if isinstance(query := _queries.decode(body), Locate):
+            return FolderAnswer(locations=await asyncio.to_thread(locate_for_caller, query, job.calling.environment))
         stream.forbid_duplicates()
-        if isinstance(query := _queries.decode(body), Commit):
+        if isinstance(query, ListRecent):
+            return FolderAnswer(await asyncio.to_thread(recent_entries, Path(job.calling.folder), query.since_ns))
+        if isinstance(query, Conclude):
+            is_final = request.item is not None and stream.conclude(peer, request.item)
+            return FolderAnswer(refusal="" if is_final else "the call can be repeated")
+        if isinstance(query, Commit):
             if (blobs := stored_contents(query.entries)) and (failure := await self._fetch(blobs, [peer])):
                 return FolderAnswer(refusal=failure)
             if request.item is None or not stream.runs_only_at(peer, request.item):
@@ -132,10 +140,10 @@ class FolderService:
         if not self._connections:
             self._cache, self._cached_bytes = {}, 0
 
-    async def _ask(self, step: int, query: FolderQuery) -> FolderAnswer:
+    async def _ask(self, step: int, query: FolderQuery | CallQuery) -> FolderAnswer:
         if (hosted := self._worker.host.hosted(step)) is None:
             return FolderAnswer(refusal="the job has ended")
-        item = self._worker.pools.item_of(query.process) if isinstance(query, Commit) else None
+        item = self._worker.pools.item_of(query.process) if isinstance(query, Commit | Conclude) else None
         key = hosted.leader, next(self._serials)
         self._pending[key] = asyncio.get_running_loop().create_future()
         try:

@@ -49,6 +49,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         authkey: the `multiprocessing` key that its managers require; empty on other devices.
         serves_folder: its peer answers `FolderRequest`. An older peer drops this field.
         python: lets its owner's devices build a matching environment; None to stay in those of the peers.
+        temporary_identity: of its temporary folder, by which a peer recognizes that it shares that folder.
     """
 
     tenant: str
@@ -72,11 +73,12 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     authkey: bytes = b""
     serves_folder: bool = False
     python: CallerPython | None = None
+    temporary_identity: str = ""
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
         tenant = self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant
-        return CallingProgram(tenant, separate_stderr=self.separate_stderr)
+        return CallingProgram(tenant, separate_stderr=self.separate_stderr, temporary_identity=self.temporary_identity)
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """The context for other devices. Environment variables may hold passwords, so only same-owner devices get

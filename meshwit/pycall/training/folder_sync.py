@@ -1,20 +1,23 @@
-"""Sends the files that long-running processes write to the caller's folder, as soon as they are complete."""
+"""Exchanges the files that long-running processes write with the caller's folder, as soon as they are complete."""
 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import shutil
 import stat
 from collections.abc import Callable, Container
+from pathlib import Path
 
 from meshwit.blob import BlobSource
-from meshwit.programs.served_folder import Commit, Describe
+from meshwit.programs.call_queries import ListRecent
+from meshwit.programs.served_folder import Commit, Describe, Read
 from meshwit.pycall.worker.folder_mirror import FolderAccess
 from meshwit.workspace.copies import Workspace
-from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, open_content
 from meshwit.workspace.folder_listing import CACHE_FOLDER
-from meshwit.workspace.paths import parents
+from meshwit.workspace.paths import below, parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]
@@ -73,6 +76,43 @@ class FolderSync:
         self._sent |= {path: stamps[path] for path in changes.keys() & stamps.keys()}
         return answer.conflicts
 
+    def receive(self, since_ns: int, open_files: Callable[[], Container[str]]) -> None:
+        """Take over what has changed in the caller's folder since a time, except files that have changed here too."""
+        recent = self._access.ask(ListRecent(since_ns)).entries
+        gone = [path for path in self._sent if _is_unlisted(path, recent)]
+        if gone:  # listings leave out ignored files
+            current = self._access.ask(Describe(paths=gone, is_bulk=True)).entries
+            gone = [path for path in gone if current.get(path) == _ABSENT]
+        for path, entry in sorted((recent | dict.fromkeys(gone, _ABSENT)).items()):
+            if path == b"." or entry.kind is EntryKind.OMITTED:
+                continue
+            if entry.version == self._at_home.get(path, _ABSENT).version:
+                continue
+            file = below(self._workspace.folder, path)
+            if entry.kind is EntryKind.FOLDER:
+                file.mkdir(parents=True, exist_ok=True)
+                self._at_home[path] = entry
+            elif _stamp_of(file) == self._sent.get(path):
+                self._take(path, self._access.ask(Read({path: entry})).entries[path], open_files)
+
+    def _take(self, path: bytes, entry: PathEntry, open_files: Callable[[], Container[str]]) -> None:
+        file, copy = below(self._workspace.folder, path), self._workspace.private / "incoming"
+        if entry.kind is EntryKind.FILE and entry.content is not None:
+            with open_content(entry.content, self._store) as original, copy.open("wb") as target:
+                shutil.copyfileobj(original, target, 1 << 20)
+            os.utime(copy, ns=(entry.modified_ns, entry.modified_ns))
+            copy.chmod(entry.mode | 0o600)
+        if (path in self._sent and str(file) in open_files()) or _stamp_of(file) != self._sent.get(path):
+            return
+        if entry.kind is EntryKind.FILE:
+            stamp = _stamp(copy.stat())
+            file.parent.mkdir(parents=True, exist_ok=True)
+            copy.replace(file)
+            self._sent[path] = stamp
+        elif self._sent.pop(path, None):
+            file.unlink()
+        self._at_home[path] = PathEntry(entry.kind, b"", *entry.version[1:])
+
     def _complete_file(
         self, path: bytes, packer: ContentPacker, open_files: Callable[[], Container[str]]
     ) -> PathEntry | None:
@@ -103,6 +143,19 @@ def _regular_files(folder: str) -> dict[str, os.stat_result]:
                 if stat.S_ISREG((status := os.lstat(file := os.path.join(parent, name))).st_mode):
                     found[file[len(folder) + 1 :].replace(os.sep, "/")] = status
     return found
+
+
+def _is_unlisted(path: bytes, recent: Entries) -> bool:
+    """True if a changed folder lacks a path, or a folder on the way to it."""
+    steps = itertools.pairwise((b".", *parents(path), path))
+    return any(recent.get(parent, _ABSENT).kind is EntryKind.FOLDER and child not in recent for parent, child in steps)
+
+
+def _stamp_of(file: Path) -> _Stamp | None:
+    try:
+        return _stamp(file.lstat())
+    except (FileNotFoundError, NotADirectoryError):
+        return None
 
 
 def _stamp(status: os.stat_result) -> _Stamp:

@@ -17,6 +17,7 @@ from types import CodeType
 from typing import Any, Final
 
 from meshwit.blob import BlobSource
+from meshwit.programs.call_queries import Locate, Location, UserFolder
 from meshwit.programs.served_folder import Describe
 from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
 from meshwit.system import SYSTEM
@@ -100,7 +101,14 @@ class FileAccesses:
             with self._mirrored() as mirror, contextlib.suppress(ValueError):
                 mirror.guess(map(os.fsencode, names))
 
-    def finish(self, *, commit: bool) -> None:
+    def locate(self, path: str, folder: UserFolder, relative: str) -> list[Location]:
+        """Ask for a path outside the folder; an older peer gives no answer."""
+        assert self.access is not None
+        with self._lock, contextlib.suppress(OSError, ValueError):
+            return self.access.ask(Locate(os.fsencode(path), folder, os.fsencode(relative))).locations
+        return []
+
+    def finish(self, *, commit: bool, has_raised: bool) -> None:
         """End a call. The message of an error completes "uses the file"."""
         before, self._children = self._children, None
         try:
@@ -108,7 +116,7 @@ class FileAccesses:
                 raise ValueError("of a program that it leaves running")
             if self._mirror or os.listdir(self._workspace.folder):
                 with self._mirrored() as mirror:
-                    mirror.finish(commit=commit)
+                    mirror.finish(commit=commit, has_raised=has_raised)
         finally:
             self._mirror = None
 

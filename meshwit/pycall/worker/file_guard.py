@@ -7,8 +7,8 @@ replaced, since the call may have left a figure half drawn or a lock held.
 The call's threads and `multiprocessing` children are watched too. Raising there would leave the call waiting, so
 they write the reason to a file and stop, and a worker thread abandons the call.
 
-Installed packages, temporary files and network drives (the same everywhere) stay accessible, as do hidden files for
-packages. Libraries that bypass Python are detected if listed in `native_files`.
+Installed packages and network drives (the same everywhere) stay accessible, and `outside_paths` decides on hidden and
+temporary files. Libraries that bypass Python are detected if listed in `native_files`.
 """
 
 from __future__ import annotations
@@ -32,10 +32,13 @@ import meshwit
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
+from meshwit.outcome import PickledError
 from meshwit.peer.exec.task_failures import RunningTask
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
+from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.unpacked_modules import ABOVE
 
 if TYPE_CHECKING:
@@ -47,7 +50,6 @@ psutil = lazy_module("psutil")
 USES: Final = "uses the file"
 STARTS: Final = "starts another program"
 SHARES: Final = "uses shared state of `multiprocessing`"
-STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
 _SHARED_STATE: Final = frozenset({
     ("multiprocessing.managers", "RebuildProxy"), ("meshwit.pycall.pickling.inherited_objects", "fetch"),
 })  # fmt: skip
@@ -64,15 +66,14 @@ _PATHS_IN: Final[dict[str, int]] = {
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _COORDINATING: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
-_WITH_DATA: Final = ("/opt", "/var", "/run")
-"""System folders that may also hold user data."""
+_READS: Final = _LISTS | {"", "os.chdir", "os.fwalk"}
+_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
 """User data folders that no package uses internally."""
 _SYSTEM: Final = (
-    "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *_WITH_DATA,
+    "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *WITH_DATA,
     "/System", "/Library", "/Applications", "/private/etc", "/private/var/db",
 )  # fmt: skip
-_CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
 _NETWORKED: Final = (
     "nfs", "cifs", "smb", "afpfs", "9p", "ceph", "glusterfs", "lustre", "beegfs", "gpfs", "fuse.", "webdav",
 )  # fmt: skip
@@ -82,7 +83,7 @@ _OF_PYTHON: Final = frozenset({
     "linecache", "tokenize", "inspect", "traceback", "warnings", "ctypes.util", "platform", "sysconfig", "pkgutil",
     "zipimport", "site", "threadpoolctl", "importlib._bootstrap", "importlib._bootstrap_external", "importlib.metadata",
     "_frozen_importlib", "_frozen_importlib_external", "meshwit.plugins.wheels", "matplotlib",
-    "matplotlib.font_manager", "meshwit.updates.staging", "meshwit.updates.own_wheel",
+    "matplotlib.font_manager", "meshwit.updates.staging", "meshwit.updates.own_wheel", "importlib_metadata",
 })  # fmt: skip
 """Modules that access files for their own purposes."""
 
@@ -103,6 +104,9 @@ class ForeignFiles:
         own: folders the process itself needs.
         modules: prefix of the folders with the caller's modules, which have other siblings on its device.
         files: fills the working directory.
+
+    Attributes:
+        outside: decides on hidden and temporary paths.
     """
 
     current: ForeignFiles | None = None
@@ -124,13 +128,11 @@ class ForeignFiles:
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
         temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
         self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM), "/bin/", "/sbin/")
-        self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
-        """A home folder may be inside a system folder, such as `/var/home`."""
-        self._scratch = (*self._needed, *temporary, _as_folder("/var/tmp"), "/var/tmp/")
-        self._with_data = tuple(map(_as_folder, _WITH_DATA))
+        self._with_data = (*map(_as_folder, WITH_DATA), *(os.path.join(root, "") for root in WITH_DATA))
+        self.outside = OutsidePaths(self._installed)
+        self._deciding: set[int] = set()
+        """Threads within `outside`, whose own file accesses do not count."""
         self._made_now: list[str] = []
-        self._written_now: set[str] = set()
-        self._warns_of_leftovers = True
         self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = False
@@ -149,7 +151,7 @@ class ForeignFiles:
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling it in a child of the worker process watches that child for its whole life."""
-        return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None}
+        return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None, "outside": self.outside}
 
     def await_refusals(self) -> None:
         """Abandon the running call once another thread or a child is refused. Blocks for ever."""
@@ -172,21 +174,23 @@ class ForeignFiles:
             if self._files:
                 self._files.access = access
             self._calls, self._made_now, ForeignFiles.call_failed = True, [], False
-            self._written_now.clear()
-            value, has_returned = None, False
+            self.outside.begin(item)
+            value, has_returned, has_raised = None, False, False
             try:
                 value, has_returned = function(item), True
+            except PickledError as error:
+                has_raised = not (PACKAGE_WATCH.has_stopped or PACKAGE_WATCH.culprits(error.reason))
+                raise
             finally:
                 with self._returning:
                     self._calls = False
                 self._refused = self._refused or self._refusal_elsewhere()
-                returned = self._local_path_in(value)
+                returned = self._local_path_in(value) or self.outside.leftover()
                 reason = self._refused or (returned and _file_reason(returned))
-                self._finish(commit=has_returned and not (returned or ForeignFiles.call_failed))
+                is_valid = not (returned or ForeignFiles.call_failed)
+                self._finish(commit=has_returned and is_valid, has_raised=has_raised and is_valid)
                 if self._refused or reason:
                     raise ForeignFileError(reason or self._refused)
-            if self._written_now and self._warns_of_leftovers:
-                self._warn_leftover_file()
             return value
 
         return call
@@ -202,26 +206,17 @@ class ForeignFiles:
         finally:
             self._calls = True
 
-    def _warn_leftover_file(self) -> None:
-        """Warn once that a call left behind a file it named itself, e.g. in the temporary folder."""
-        for path in self._written_now:
-            is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)
-            if path.startswith(self._free) and not is_private and os.path.isfile(path):
-                print(f"{path} {STAYS}", file=sys.stderr)
-                self._warns_of_leftovers = False
-                return
-
     def _local_path_in(self, value: object) -> str:
         """A path of this device that a result holds, as from `os.path.abspath`; empty if there is none."""
         made = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
         return next(made, "names of its current folder" if _names(value, self._here) else "")
 
-    def _finish(self, *, commit: bool) -> None:
+    def _finish(self, *, commit: bool, has_raised: bool) -> None:
         try:
             if self._refused:
                 return
             if files := self._mirrored():
-                files.finish(commit=commit)
+                files.finish(commit=commit, has_raised=has_raised)
             elif left := os.listdir(self._folder):
                 raise ValueError(min(left))
         except (OSError, ValueError) as reason:
@@ -248,7 +243,7 @@ class ForeignFiles:
                 raise ValueError("it would find the files of another device")
             words = [os.fsdecode(each) for each in words]
             for each in filter(os.path.isabs, words):
-                self._check(each)
+                self._check(each, event)
             files.start(words, folder)
         except (OSError, ValueError) as reason:
             self._refuse(f"{STARTS}: {reason}")
@@ -258,6 +253,8 @@ class ForeignFiles:
             return
         if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # not a constant: module globals are gone at exit
             self._made_now.append(os.fsdecode(arguments[0]))
+            with self._unwatched():
+                self.outside.note_made(self._made_now[-1])
         elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
             self._refuse(SHARES)
         elif event == PROGRAM_FILE:  # like the one above, also in the arguments of an initializer
@@ -267,8 +264,6 @@ class ForeignFiles:
         if event in _PATHS_IN:
             for path in arguments[: _PATHS_IN[event]]:
                 self._check("." if path is None else path, event, arguments)
-            if event == "open" and arguments[2] & os.O_CREAT and not isinstance(arguments[0], int):
-                self._written_now.add(os.fsdecode(arguments[0]))
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
         elif event in _PROGRAMS and not _asks_for_itself():
@@ -300,13 +295,15 @@ class ForeignFiles:
         path = os.fsdecode(given)
         if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
             return
+        if self._deciding and threading.get_ident() in self._deciding:
+            return
         if (files := self._mirrored()) and (relative := self._relative(path)):
             try:
                 if not _asks_for_itself():
                     files.use(relative, event, arguments)
             except (OSError, ValueError) as reason:
                 self._refuse(_file_reason(f"{relative}: {reason}"))
-        elif self._is_foreign(path, lists=event in _LISTS) and not _asks_for_itself():
+        elif not _asks_for_itself() and self._is_foreign(path, event, arguments):
             self._refuse(_file_reason(self._as_written(path)))
 
     def _as_written(self, path: str) -> str:
@@ -316,7 +313,8 @@ class ForeignFiles:
         below = Path(path).parts[len(Path(self._modules).parts) :]
         return os.path.join("…", *dropwhile(ABOVE.name.__eq__, below))
 
-    def _is_foreign(self, path: str, *, lists: bool) -> bool:
+    def _is_foreign(self, path: str, event: str, arguments: tuple[Any, ...]) -> bool:
+        lists = event in _LISTS
         if path == str(self._refusal_file):
             return False
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
@@ -325,14 +323,28 @@ class ForeignFiles:
             return lists or inside == self._folder or not self._exists(full)  # else the call made or fetched it
         if full.startswith((self._modules, self._here)):
             return lists or not self._exists(full)
-        if inside.startswith(_network_folders()):
+        if inside.startswith((*self._needed, *_network_folders())):
             return False
         if not lists and any(each.startswith(inside) for each in (*self._free, self._folder)):
             return False  # a folder above, which a search passes through
-        if inside.startswith(self._free_at_home if inside.startswith(self._home) else self._free):
-            may_be_data = inside.startswith(self._with_data) and not inside.startswith(self._scratch)
-            return may_be_data and (inside.startswith(_OF_PEOPLE) or self._is_asked_by_program())
-        return not _is_hidden(full) or self._is_asked_by_program()
+        if not self.outside.temporary_root(full):
+            # A home folder may be inside a system folder, such as `/var/home`.
+            if inside.startswith(self._home) or not inside.startswith((*self._free, *self._with_data)):
+                if not is_hidden(full):
+                    return True
+            elif inside.startswith(_OF_PEOPLE) or not inside.startswith(self._with_data):
+                return inside.startswith(_OF_PEOPLE)
+        use, files = _path_use(full, event, arguments, is_by_program=self._is_asked_by_program()), self._mirrored()
+        with self._unwatched():
+            return self.outside.is_callers(use, files.locate if files else lambda *_: [])
+
+    @contextmanager
+    def _unwatched(self) -> Iterator[None]:
+        self._deciding.add(threading.get_ident())
+        try:
+            yield
+        finally:
+            self._deciding.discard(threading.get_ident())
 
     def _is_asked_by_program(self) -> bool:
         """True if the caller's code, rather than a package, is accessing the file."""
@@ -362,8 +374,13 @@ def _is_inner(module: str) -> bool:
     return module == __name__ or module.partition(".")[0] in _INNER
 
 
-def _is_hidden(path: str) -> bool:
-    return any(part.startswith(".") or part in _CACHES for part in Path(path).parts)
+def _path_use(path: str, event: str, arguments: tuple[Any, ...], *, is_by_program: bool) -> PathUse:
+    """Native code and programs do not say what they do with a path, so that counts as writing."""
+    if event != "open":
+        return PathUse(path, event not in _READS, event == "os.mkdir", is_by_program)
+    flags = arguments[2]
+    writes = bool(flags & _WRITE_FLAGS) or arguments[1:] == (None, 0)
+    return PathUse(path, writes, bool(flags & (os.O_TRUNC | os.O_EXCL)), is_by_program)
 
 
 def _names(outcome: object, name: str) -> bool:

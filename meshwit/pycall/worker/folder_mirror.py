@@ -18,6 +18,7 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.programs.call_queries import CallQuery, Conclude
 from meshwit.programs.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read
 from meshwit.pycall.local_connection import LocalConnection
 from meshwit.workspace.copies import Workspace
@@ -45,7 +46,7 @@ class FolderAccess:
         connection.sendall(self._secret)
         return LocalConnection(connection)
 
-    def ask(self, query: FolderQuery) -> FolderAnswer:
+    def ask(self, query: FolderQuery | CallQuery) -> FolderAnswer:
         """Raises OSError, and ValueError with the reason for a refusal."""
         self._connection.send(msgspec.msgpack.encode(query))
         while (data := self._connection.receive(3600)) is None:
@@ -53,6 +54,14 @@ class FolderAccess:
         if (answer := msgspec.msgpack.decode(data, type=FolderAnswer)).refusal:
             raise ValueError(answer.refusal)
         return answer
+
+    def conclude(self) -> bool:
+        """True if the exception of the running call will be its outcome. Raises OSError."""
+        try:
+            self.ask(Conclude(os.getpid()))
+        except ValueError:
+            return False
+        return True
 
 
 class FolderMirror:
@@ -132,8 +141,8 @@ class FolderMirror:
         now = time.monotonic()
         self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}
 
-    def finish(self, *, commit: bool) -> None:
-        """End the call. The files that it used stay for the next one."""
+    def finish(self, *, commit: bool, has_raised: bool = False) -> None:
+        """End the call. Its files stay for the next one. If it `has_raised`, only a last attempt is committed."""
         self._check_closed()
         seen = self._workspace.entries()
         changes, missed = self._workspace.collect(ContentPacker(self._store), list(self._appended), self.written)
@@ -146,7 +155,7 @@ class FolderMirror:
         if not (changes or self.written):
             return
         name = shown(min(changes or self.written))
-        if not commit:
+        if not (commit or (has_raised and self._access.conclude())):
             raise ValueError(f"{name}, and then fails")
         before = {
             each: msgspec.structs.replace(seen.get(each) or PathEntry(EntryKind.ABSENT), content=b"")

@@ -204,10 +204,48 @@ def _audit_attach(connect: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
+def _audit_linked_data(initialize: Callable[..., Any]) -> Callable[..., Any]:
+    """Audit an HDF5 data set whose values are in other files. HDF5 reads a missing one as fill values."""
+
+    @wraps(initialize, updated=())
+    def call(dataset: Any, *arguments: Any, **named: Any) -> None:
+        initialize(dataset, *arguments, **named)
+        if dataset.is_virtual or dataset.external:
+            sources = [source.file_name for source in dataset.virtual_sources()] if dataset.is_virtual else []
+            _notify_linked(dataset.file.filename, [*sources, *(name for name, *_ in dataset.external or ())])
+
+    return call
+
+
+def _audit_external_link(lookup: Callable[..., Any]) -> Callable[..., Any]:
+    """Audit an HDF5 link to another file. `get` takes a missing one for a missing key."""
+
+    @wraps(lookup, updated=())
+    def call(group: Any, *arguments: Any, **named: Any) -> Any:
+        try:
+            return lookup(group, *arguments, **named)
+        except KeyError as error:
+            if "open file" in str(error) or "external" in str(error):
+                _notify([f"that {group.file.filename} links to"], PROGRAM_FILE)
+            raise
+
+    return call
+
+
+def _notify_linked(file: str, targets: Iterable[str]) -> None:
+    """Files that `file` refers to may refer to others in turn, so those in the caller's folder cannot be fetched."""
+    paths = [os.path.abspath(os.path.join(os.path.dirname(file), target)) for target in targets if target != "."]
+    if any(path.startswith(os.path.join(os.getcwd(), "")) for path in paths):
+        _notify([f"that {file} links to"], PROGRAM_FILE)
+    _notify(paths)
+
+
 _WATCHED: Final[tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]] = (
     (OPENERS, _audit_open),
     ({"duckdb": ("connect",)}, partial(_audit_open, event=_DATABASE)),
     (QUERIES, _audit_query),
     ({"polars": ("LazyFrame.__setstate__",)}, _audit_lazy_frame),
+    ({"h5py": ("Dataset.__init__",)}, _audit_linked_data),
+    ({"h5py": ("Group.__getitem__", "Group._get")}, _audit_external_link),
     ({"sqlite3": ("connect",)}, _audit_attach),
 )

@@ -49,6 +49,11 @@ class PackageWatch:
         for name, version in loaded.items():
             self._compare(name, version)
 
+    @property
+    def has_stopped(self) -> bool:
+        """True if a call has used a package that does not match the caller's."""
+        return bool(self._different)
+
     def checked(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """Wrap a function to fail as soon as it imports another version, and even if it catches that error."""
 

@@ -13,7 +13,7 @@ from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
 
 folder = Path(sys.argv[1])
 exists = ForeignFiles(folder / "work", [], folder / "modules").checked(Path.exists)
-assert not exists(folder / "temporary.txt")
+assert exists(folder)
 try:
     exists(Path.home() / "tariff.txt")
 except ForeignFileError as error:

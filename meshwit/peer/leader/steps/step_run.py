@@ -122,6 +122,8 @@ class StepRun:
         self.done_by: dict[PeerId, int] = {}
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
+        self.concluded: set[int] = set()
+        """Items whose failing attempt has changed the caller's files, so that only `retries` repeats them."""
         self.judge = PeerId("")
         self.lenders: dict[PeerId, LoanTerms] = {}
         """Those that have ever joined the step."""
@@ -323,6 +325,9 @@ class StepRun:
             return True
         if self.settings.runs_programs and fault.kind in ("unencodable", "timeout"):
             return False  # the program has run
+        if number in self.concluded:
+            self.concluded.remove(number)
+            return False
         self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
         is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)
         return is_open and (self._attribution.judge is not None or self.scheduler.has_other(self._unfit(number)))

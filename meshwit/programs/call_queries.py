@@ -1,0 +1,133 @@
+"""What a remote Python call asks the caller's device, besides fetching and committing files.
+
+An older peer refuses these queries, so every user of them has a fallback.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import platform
+import stat
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+from meshwit.lazy import lazy_module
+from meshwit.workspace.entries import Entries, EntryKind, PathEntry
+from meshwit.workspace.folder_listing import LISTED_MAX, FolderListing
+
+_psutil = lazy_module("psutil")
+
+CLOCK_SLACK_NS: Final = 2 * 10**9
+"""File times lag behind the clock, by up to two seconds on FAT."""
+UserFolder: TypeAlias = Literal["", "home", "temporary"]
+
+
+class Locate(msgspec.Struct, frozen=True, tag=16):
+    """Asks for the `Location` of a path outside the caller's folder, and then for that of its counterpart.
+
+    Attributes:
+        folder: the user's folder that holds the path on the asking device, if any.
+        relative: the path within that folder, with `/`. The counterpart has this path in the caller's such folder.
+    """
+
+    path: bytes
+    folder: UserFolder = ""
+    relative: bytes = b""
+
+
+class Conclude(msgspec.Struct, frozen=True, tag=17):
+    """Asks that the exception of a running call be its outcome. Refused if the caller's device can repeat the call."""
+
+    process: int
+
+
+class ListRecent(msgspec.Struct, frozen=True, tag=18):
+    """Asks for `recent_entries`. The time is that of the caller's clock."""
+
+    since_ns: int
+
+
+CallQuery: TypeAlias = Locate | Conclude | ListRecent
+
+
+class Location(msgspec.Struct, frozen=True, array_like=True):
+    """How much of a path exists on one device.
+
+    Attributes:
+        missing: the number of its last components that do not exist.
+        identity: of the rest; equal on two peers only if they share that file or folder.
+    """
+
+    missing: int
+    identity: str
+
+
+def locate(path: str) -> Location:
+    """Look up an absolute path on this device."""
+    missing = 0
+    while True:
+        try:
+            status = os.stat(path)
+        except (OSError, ValueError):
+            if (parent := os.path.dirname(path)) == path:
+                return Location(missing + 1, "")
+            path, missing = parent, missing + 1
+        else:
+            # Cloned machines have equal inodes, but not the same name and time of booting.
+            parts = platform.node(), _boot_time(), status.st_dev, status.st_ino
+            return Location(missing, hashlib.blake2b(repr(parts).encode(), digest_size=8).hexdigest())
+
+
+def locate_for_caller(query: Locate, environment: Mapping[str, str]) -> list[Location]:
+    """Answer a query for a caller that has these environment variables."""
+    paths = [os.fsdecode(query.path)]
+    if query.folder:
+        is_home = query.folder == "home"
+        names = ("USERPROFILE", "HOME") if is_home else ("TMPDIR", "TEMP", "TMP")
+        default = str(Path.home()) if is_home else tempfile.gettempdir()
+        folder = next(filter(None, map(environment.get, names)), default)
+        paths.append(os.path.join(folder, *os.fsdecode(query.relative).split("/")))
+    return list(map(locate, paths))
+
+
+def recent_entries(folder: Path, since_ns: int) -> Entries:
+    """The files and folders that changed since a time, without contents or hidden entries. Raises OSError.
+
+    The other children of such a folder are `OMITTED`, so that deletions show. The top folder is `.`.
+    """
+    listing, entries = FolderListing(folder), Entries()
+    waiting, listed = [(".", folder.stat())], 0
+    for parent, parent_status in waiting:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            children = listing.children(parent)
+            if is_changed := _is_recent(parent_status, since_ns):
+                entries[os.fsencode(parent)] = PathEntry(EntryKind.FOLDER, mode=parent_status.st_mode & 0o777)
+            for path, status in children.items():
+                is_visible = not os.path.basename(path).startswith(".")
+                if is_visible and stat.S_ISREG(status.st_mode) and _is_recent(status, since_ns):
+                    version = status.st_mode & 0o777, status.st_size, status.st_mtime_ns
+                    entries[os.fsencode(path)] = PathEntry(EntryKind.FILE, None, *version)
+                elif is_changed:
+                    entries[os.fsencode(path)] = PathEntry(EntryKind.OMITTED)
+                if is_visible and stat.S_ISDIR(status.st_mode) and not (folder / path / "pyvenv.cfg").exists():
+                    waiting.append((path, status))
+            if (listed := listed + len(children)) > LISTED_MAX:
+                break
+    return entries
+
+
+def _is_recent(status: os.stat_result, since_ns: int) -> bool:
+    return max(status.st_mtime_ns, status.st_ctime_ns) >= since_ns - CLOCK_SLACK_NS
+
+
+def _boot_time() -> int:
+    try:
+        return int(_psutil.boot_time())
+    except (OSError, RuntimeError):  # Android and sandboxes hide it
+        return 0

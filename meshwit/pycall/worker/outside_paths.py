@@ -1,0 +1,269 @@
+"""Decides whose file a remote call means by a hidden, temporary or system path outside its folder.
+
+Packages keep settings, caches and scratch files in these places, and every device has its own. But callers keep data
+there too, and libraries such as zarr take a missing file for an empty value. Two questions separate the cases:
+
+1. Does the program name the path? If not, a package chose it for itself, and the call uses this device's file.
+2. If so, does it make a difference which device is asked? It does not if both share the file, or both lack it.
+
+A call may also create entries in the temporary folder, as long as it removes those that it names itself.
+"""
+
+from __future__ import annotations
+
+import inspect
+import itertools
+import os
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache
+from pathlib import Path, PurePath
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from meshwit.blob import Blob
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    from meshwit.programs import call_queries as _queries
+else:
+    _queries = lazy_module("meshwit.programs.call_queries")
+
+WITH_DATA: Final = ("/opt", "/var", "/run")
+"""System folders that may also hold user data."""
+_TEMPORARY: Final = ("/var/tmp", "/dev/shm")
+_CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
+_VALUES_MAX: Final = 1000
+"""Searched per frame for a path. More would slow down every access of a package to its cache."""
+_LEADING_MAX: Final = 2
+"""Arguments that may be the file to open: the first, or the one after `self`."""
+_PACKAGE_NAME_MIN: Final = 4
+"""A shorter module name starts the names of temporary folders by chance."""
+_MADE_MAX: Final = 1000
+"""From this number of temporary entries on, those that are gone are forgotten."""
+_CLOCK_SLACK_S: Final = 0.05
+
+Locator = Callable[[str, "_queries.UserFolder", str], "list[_queries.Location]"]
+"""Takes the fields of a `Locate` query, and returns its answer; nothing if the caller's device cannot be asked."""
+
+
+class PathUse(NamedTuple):
+    """One access.
+
+    Attributes:
+        path: absolute and normalized.
+        creates: it makes the file or folder anew, whatever was there.
+    """
+
+    path: str
+    writes: bool
+    creates: bool
+    is_by_program: bool
+
+
+class OutsidePaths:
+    """The record of one worker process. Its children get a copy.
+
+    Args:
+        installed: the folders of Python and its packages; other code is the program's.
+    """
+
+    def __init__(self, installed: tuple[str, ...]) -> None:
+        self._made: dict[str, None] = {}
+        self._made_max = _MADE_MAX
+        self._installed = installed
+        self._home = _spellings(str(Path.home()))
+        self._temporary = _spellings(tempfile.gettempdir())
+        self._roots = [*self._temporary, *(root for folder in _TEMPORARY for root in _spellings(folder))]
+        self._with_data = [root for folder in WITH_DATA for root in _spellings(folder)]
+        self._began = time.time() - _CLOCK_SLACK_S
+        self._caller_temporary = ""
+        self._state: list[object] = []
+        self._item: object = ()
+        self._claimed: set[str] = set()
+        self._written: set[str] = set()
+        self._verdicts: dict[tuple[str, bool], bool] = {}
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | {"_state": [], "_item": ()}
+
+    def adopt(self, calling: Mapping[str, Any]) -> None:
+        """Note the fields of a `CallingProgram`."""
+        self._state = [calling.get(name, b"") for name in ("initializer", "settings", "values")]
+        self._caller_temporary = calling.get("temporary_identity", "")
+
+    def begin(self, item: object) -> None:
+        """Start a call, whose pickles are in `item`."""
+        self._item = item
+        if self._verdicts:
+            self._verdicts, self._claimed, self._written = {}, set(), set()
+
+    def note_made(self, path: str) -> None:
+        """Note a file or folder that `tempfile` creates."""
+        if len(self._made) >= self._made_max:
+            self._made = dict.fromkeys(filter(os.path.lexists, list(self._made)))
+            self._made_max = max(_MADE_MAX, 2 * len(self._made))
+        if root := self.temporary_root(path):
+            self._made |= dict.fromkeys(spelling + path.removeprefix(root) for spelling in _spellings(root))
+
+    def leftover(self) -> str:
+        """A temporary file or folder that the call named and wrote, and that the caller would lack."""
+        return next(filter(os.path.lexists, sorted(self._written)), "") if self._written else ""
+
+    def temporary_root(self, path: str) -> str:
+        """The temporary folder that holds a path; empty if there is none, or a home folder within it does."""
+        root = max(_holding(self._roots, path), key=len, default="")
+        return "" if any(len(home) > len(root) for home in _holding(self._home, path)) else root
+
+    def is_callers(self, use: PathUse, ask: Locator) -> bool:
+        """True if the access must happen on the caller's device."""
+        if root := self.temporary_root(use.path):
+            return self._is_callers_temporary(use, root, ask)
+        home = next(_holding(self._home, use.path), "")
+        root = home or next(_holding(self._with_data, use.path), "")
+        parts = _parts_below(root, use.path)
+        name = next(filter(is_hidden, parts), parts[0] if parts else "")
+        if use.is_by_program:
+            return True
+        if not name or self._is_importing() or (root and not self._is_named(name)):
+            return False
+        if (key := (use.path, use.writes)) not in self._verdicts:
+            there = ask(use.path, "home" if home else "", "/".join(parts) if home else "")
+            here = _queries.locate(use.path)
+            is_absent = bool(there) and all(location.missing for location in (here, *there))
+            is_shared = bool(there) and there[-1] == here
+            self._verdicts[key] = not (is_shared or (is_absent and not use.writes))
+        return self._verdicts[key]
+
+    def _is_callers_temporary(self, use: PathUse, root: str, ask: Locator) -> bool:
+        parts = _parts_below(root, use.path)
+        top = root + parts[0] if parts else ""
+        if top in self._made or (not use.is_by_program and self._is_of_package(parts[0] if parts else "")):
+            return False
+        if top not in self._claimed:
+            if (key := (use.path, use.writes)) not in self._verdicts:
+                self._verdicts[key] = self._compare_temporary(use, root, ask)
+            if self._verdicts[key]:
+                return True
+        if use.writes and top in self._claimed:
+            self._written.add(top)
+        return False
+
+    def _compare_temporary(self, use: PathUse, root: str, ask: Locator) -> bool:
+        """As `is_callers`. Claims the path's top entry for the call if only this device will have it."""
+        parts = _parts_below(root, use.path)
+        top, is_default = root + "".join(parts[:1]), root in self._temporary
+        there = ask(use.path, "temporary" if is_default else "", "/".join(parts) if is_default else "")
+        here = _queries.locate(use.path)
+        exists_here = here.missing < len(parts)
+        if there:
+            if there[0] == here and (there[-1] == here or there[-1].missing >= len(parts) > 0):
+                return False
+            if not parts or any(location.missing < len(parts) for location in there):
+                return True
+        elif self._caller_temporary == _queries.locate(self._temporary[0]).identity or (
+            exists_here and not self._caller_temporary  # an older caller
+        ):
+            return False
+        elif not (use.creates and len(parts) == 1):
+            return True
+        if exists_here and not use.creates and _changed_at(top) < self._began:
+            return True
+        self._claimed.add(top)
+        return False
+
+    def _is_of_package(self, name: str) -> bool:
+        """True for the temporary entries that packages choose, such as `torchinductor_anna`."""
+        starts = (name[:length] for length in range(_PACKAGE_NAME_MIN, len(name) + 1))
+        files = (str(getattr(sys.modules.get(start), "__file__", "")) for start in starts)
+        has_owner = any(file.startswith(self._installed) and "-packages" in file for file in files)
+        return self._is_importing() or (has_owner and not self._is_named(name))
+
+    def _is_importing(self) -> bool:
+        """True if an installed package is being imported, and no code of the program runs within that."""
+        for frame, _ in traceback.walk_stack(sys._getframe()):
+            if self._is_of_program(frame):
+                return False
+            if frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__") != "__main__":
+                return frame.f_code.co_filename.startswith(self._installed)
+        return False
+
+    def _is_named(self, name: str) -> bool:
+        """True if a path component is in what the call was sent, or among the values of its running code."""
+        encoded = os.fsencode(name)
+        parts = [*self._state, *(self._item if isinstance(self._item, tuple | list) else ())]
+        if any(_holds(part, encoded) for part in parts):
+            return True
+        # Libraries open files on threads of their own, while the program waits on the main thread.
+        innermost = sys._getframe(), sys._current_frames().get(threading.main_thread().ident or 0)
+        for start in filter(None, innermost):
+            frames = [frame for frame, _ in traceback.walk_stack(start)]
+            for called, frame in itertools.pairwise(frames):
+                if self._is_of_program(frame) and any(name in text for text in _path_texts(frame, called)):
+                    return True
+        return False
+
+    def _is_of_program(self, frame: FrameType) -> bool:
+        file, module = frame.f_code.co_filename, str(frame.f_globals.get("__name__"))
+        return not (file.startswith((*self._installed, "<frozen ")) or module.partition(".")[0] == "meshwit")
+
+
+def is_hidden(path: str) -> bool:
+    """True if a path leads through a folder that is meant for programs."""
+    return any(part.startswith(".") or part in _CACHES for part in Path(path).parts)
+
+
+def _path_texts(frame: FrameType, called: FrameType) -> Iterator[str]:
+    """The strings and paths that a frame uses, or has passed to the frame that it `called`."""
+    code, variables = frame.f_code, frame.f_globals
+    values = [*code.co_consts, *_passed_to(called)]
+    values += [value for name, value in list(frame.f_locals.items()) if not str(name).startswith("__")]
+    values += [variables.get(name) for name in code.co_names if not name.startswith("__")]
+    for value in itertools.islice(values, _VALUES_MAX):
+        kind = type(value)  # `isinstance` would evaluate lazy proxies
+        if issubclass(kind, str | PurePath):
+            yield str(value)
+        elif kind in (tuple, list, dict) and len(values) < _VALUES_MAX:
+            values += itertools.islice(value.copy().values() if kind is dict else value, _VALUES_MAX // 10)
+
+
+def _passed_to(frame: FrameType) -> list[object]:
+    """The leading and the variadic arguments. Packages fill the others with the paths of their own caches."""
+    declared = inspect.getargs(frame.f_code)
+    names = *declared.args[: min(_LEADING_MAX, frame.f_code.co_argcount)], declared.varargs, declared.varkw
+    return [frame.f_locals.get(name) for name in names if name]
+
+
+def _holds(part: object, name: bytes) -> bool:
+    if isinstance(part, Blob):
+        return _blob_holds(part, name)
+    return isinstance(part, bytes | memoryview) and name in bytes(part)
+
+
+@lru_cache(64)
+def _blob_holds(blob: Blob, name: bytes) -> bool:
+    return name in blob.read()
+
+
+def _changed_at(path: str) -> float:
+    try:
+        return os.lstat(path).st_ctime
+    except OSError:
+        return time.time()
+
+
+def _parts_below(folder: str, path: str) -> tuple[str, ...]:
+    return Path(os.path.join(path, "").removeprefix(folder)).parts
+
+
+@lru_cache(64)
+def _spellings(folder: str) -> list[str]:
+    return list(dict.fromkeys(os.path.join(spelling, "") for spelling in (folder, os.path.realpath(folder))))
+
+
+def _holding(folders: Iterable[str], path: str) -> Iterator[str]:
+    return (folder for folder in folders if os.path.join(path, "").startswith(folder))

@@ -1,0 +1,176 @@
+"""Python functions and the caller's hidden and temporary files, on hosts that have them under the same paths."""
+
+from __future__ import annotations
+
+import os
+import sys
+import tempfile
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from tests.netlab import require_netlab
+from tests.programs.hosts import Shell, own_devices
+
+pytestmark = pytest.mark.long
+
+START = """
+import glob, os, shutil, tempfile, time
+from pathlib import Path
+import meshwit
+
+def slowly(n):
+    time.sleep(0.2)
+    return f(n), os.environ["MESHWIT_HOME"].split("/")[-2]
+"""
+BOTH = """
+with meshwit.Executor() as pool:
+    elsewhere = pool.options(requires="not home").submit(slowly, 0)
+    print(elsewhere.exception() or elsewhere.result()[1])
+    print([value for value, _ in pool.map(slowly, range(8))])
+print([f(n) for n in range(8)])
+"""
+ONES = "import zarr\ndef ones(path):\n    return zarr.create_array(path, data=zarr.ones((8, 4))[:], chunks=(1, 4))\n"
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    require_netlab()
+    folder = tmp_path_factory.mktemp("outside")
+    home, temporary, python = folder / "anna", folder / "tmp", folder / "python"
+    home.mkdir(), temporary.mkdir()
+    mounts = "".join(f"mount -t tmpfs none {path}\n" for path in (home, temporary, "/dev/shm"))
+    python.write_text(f'#!/bin/sh\ncase "$3" in up)\n{mounts}esac\nexec {sys.executable} "$@"\n')
+    python.chmod(0o755)
+
+    def prepare(made):
+        for device in made:
+            device.variables |= {"HOME": str(home), "TMPDIR": str(temporary)}
+        made[1].python = str(python)
+
+    with own_devices(2, folder, "--slots", "1", prepare=prepare) as made:
+        yield made
+
+
+@pytest.fixture
+def run(hosts):
+    def run(code, main=BOTH, prefix=""):
+        shell = Shell(Path(tempfile.mkdtemp(dir=hosts[1].hidden)), hosts[0])
+        (shell.folder / "p.py").write_text(START + textwrap.dedent(code) + textwrap.dedent(main))
+        run.folder = shell.folder
+        return shell(f"{prefix} python p.py")
+
+    return run
+
+
+CALLERS = {
+    "an array in the temporary folder": ONES + "z = ones(tempfile.mkdtemp())\nf = lambda n: int(z[n].sum())",
+    "an array in the cache": ONES + "z = ones(Path.home() / '.cache/a')\nf = lambda n: int(z[n].sum())",
+    "a path that the call computes": ONES
+    + "ones(Path.home() / '.cache/zarr/b')\nf = lambda n: int(zarr.open(Path.home() / '.cache/zarr/b')[n].sum())",
+    "a fixed temporary name": ONES
+    + "ones(tempfile.gettempdir() + '/zarr-c')\nf = lambda n: int(zarr.open(tempfile.gettempdir() + '/zarr-c')[n, 0])",
+    "a listing": "d = tempfile.TemporaryDirectory(); Path(d.name, 'a').touch(); name = d.name\n"
+    "f = lambda n: len(glob.glob(name + '/*'))",
+    "shared memory": "d = tempfile.NamedTemporaryFile(dir='/dev/shm'); name = d.name\n"
+    "f = lambda n: os.path.exists(name)",
+    "a result in the temporary folder": "f = lambda n: Path(tempfile.gettempdir(), f'result{n}').write_text('x')",
+    "a result in the cache": "import numpy\nf = lambda n: numpy.save(Path.home() / f'.result{n}', [n])",
+    "a variable": "os.environ['DATA'] = os.getcwd()\nf = lambda n: os.environ.get('DATA') is None",
+    "a virtual data set": """
+        import h5py
+        layout = h5py.VirtualLayout((8,), int)
+        for n in range(8):
+            with h5py.File(f"part{n}.h5", "w") as file:
+                layout[n] = h5py.VirtualSource(file.create_dataset("d", data=[n + 1]))
+        with h5py.File("all.h5", "w") as file:
+            file.create_virtual_dataset("d", layout)
+        f = lambda n: int(h5py.File("all.h5")["d"][n])
+    """,
+    "an external link": """
+        import h5py
+        with h5py.File("part.h5", "w") as part, h5py.File("all.h5", "w") as file:
+            part["d"], file["d"] = [1], h5py.ExternalLink("part.h5", "d")
+        f = lambda n: h5py.File("all.h5").get("d") is None
+    """,
+}
+OWN = {
+    "a temporary folder": """
+        def f(n):
+            with tempfile.TemporaryDirectory() as folder:
+                Path(folder, "a").write_text("x" * n)
+                return [os.path.getsize(path) for path in glob.glob(folder + "/*")]
+    """,
+    "a named file that is removed": """
+        def f(n):
+            (file := Path(tempfile.gettempdir(), f"scratch{os.getpid()}")).write_text("x" * n)
+            return file.stat().st_size, file.unlink()
+    """,
+    "a temporary array": ONES + "def f(n):\n    with tempfile.TemporaryDirectory() as d: return int(ones(d)[n].sum())",
+    "the settings of a package": """
+        import dask.config
+        (folder := Path.home() / ".config/dask").mkdir(parents=True, exist_ok=True)
+        f = lambda n: dask.config.refresh()
+    """,
+    "a file that no device has": "import numpy\nf = lambda n: numpy.lib.npyio.DataSource().exists('/var/absent/.x')",
+    "a variable of a package": "os.environ['SSL_CERT_FILE'] = os.path.abspath('p.py')\n"
+    "f = lambda n: 'SSL_CERT_FILE' in dict(os.environ) and not os.path.exists(dict(os.environ)['SSL_CERT_FILE'])",
+}
+
+
+def require_imports(code):
+    for package in ("zarr", "h5py", "dask"):
+        if f"import {package}" in code:
+            pytest.importorskip(package)
+
+
+@pytest.mark.parametrize("case", CALLERS)
+def test_a_call_that_means_a_file_of_the_caller_runs_there(run, case):
+    require_imports(CALLERS[case])
+    elsewhere, *_, distributed, serial = run(CALLERS[case]).stdout.splitlines()
+    assert "uses the file" in elsewhere and distributed == serial
+
+
+@pytest.mark.parametrize("case", OWN)
+def test_a_call_with_files_of_its_own_runs_anywhere(run, case):
+    require_imports(OWN[case])
+    done = run(OWN[case])
+    place, distributed, serial = done.stdout.splitlines()
+    assert (place, distributed, done.stderr) == ("d1", serial, "")
+
+
+def test_a_dask_merge_keeps_all_rows(run):
+    pytest.importorskip("dask.dataframe")
+    main = """
+        import dask.dataframe as dd, pandas as pd
+        frame = pd.DataFrame({"id": range(8000), "x": 1})
+        slow = dd.from_pandas(frame, 16).map_partitions(lambda part: time.sleep(0.3) or part, meta=frame[:0])
+        with meshwit.Executor() as pool:
+            print(pool.options(requires="not home").submit(lambda: len(dd.from_pandas(frame, 2))).result())
+            for shuffled in (slow.merge(slow, on="id"), slow.shuffle("id")):
+                print(len(shuffled.compute(scheduler=pool)))
+    """
+    assert run("", main).stdout.split() == ["8000"] * 3
+
+
+@pytest.mark.parametrize(
+    ("options", "lines"), [("requires='not home'", 1), ("requires='not home', retries=1", 2), ("", 1)]
+)
+def test_a_call_that_raises_keeps_its_exception_and_files(run, options, lines):
+    code = """
+        def fit(n):
+            os.makedirs("ck", exist_ok=True)
+            with open(f"ck/{n}.txt", "a") as file:
+                print("saved", file=file)
+            time.sleep(0.2)
+            raise RuntimeError("diverged")
+    """
+    main = f"""
+        with meshwit.Executor({options}) as pool:
+            for error in [call.exception() for call in [pool.submit(fit, n) for n in range(4)]]:
+                print(repr(error), "in fit" in error.__notes__[-1])
+    """
+    assert run(code, main).stdout == "RuntimeError('diverged') True\n" * 4
+    saved = {name: (run.folder / "ck" / name).read_text() for name in os.listdir(run.folder / "ck")}
+    assert saved == {f"{n}.txt": "saved\n" * lines for n in range(4)}
