@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -61,6 +62,10 @@ class Android(linux.Linux):
 
     def input_idle_s(self) -> None:
         """An app cannot see input to other apps."""
+
+    def stay_awake(self) -> AbstractContextManager[object]:
+        """Termux has one wake lock for all its programs, so that is left to the user."""
+        return nullcontext()
 
     def restrictions(self) -> list[Restriction]:
         self.power()

@@ -9,7 +9,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, TextIO
 
@@ -20,13 +20,14 @@ if TYPE_CHECKING:
     import mmap
     import platform
     import socket
+    import subprocess
     import tempfile
 
     import platformdirs
     import psutil
 else:
     ctypes, platform, platformdirs, psutil = map(lazy_module, ("ctypes", "platform", "platformdirs", "psutil"))
-    tempfile = lazy_module("tempfile")
+    subprocess, tempfile = map(lazy_module, ("subprocess", "tempfile"))
 
 
 class Power(NamedTuple):
@@ -84,6 +85,10 @@ class OperatingSystem(ABC):
     """`Popen` arguments for a child that leads a process group and has no terminal; ignored on Windows."""
     posix_shells: tuple[str, ...] = ("sh",)
     """Shells for commands, best first. On Windows, `bash` would start another system."""
+    shell_alters_arguments = False
+    """The POSIX shell may not receive a command unchanged as an argument."""
+    command_bytes_max = 120_000
+    """The longest command line that can start a program."""
 
     # Device
 
@@ -94,6 +99,10 @@ class OperatingSystem(ABC):
     def host_name(self) -> str:
         """The name of the device."""
         return platform.node()
+
+    def node_name(self) -> str:
+        """The name of the machine in its network, without the domain. Unlike `host_name`, it is always quick."""
+        return os.environ.get("COMPUTERNAME", "").lower()
 
     def machine_id(self) -> str:
         """A name for this installation of the system that survives renaming it; empty if there is none."""
@@ -139,8 +148,12 @@ class OperatingSystem(ABC):
         return Power(charge_of(found.percent), None if plugged is None else bool(plugged))
 
     def input_idle_s(self) -> float | None:
-        """Seconds since the last keyboard or mouse input; None if unknown."""
+        """Seconds since the last keyboard or mouse input; 0 while another user is at a screen; None if unknown."""
         return None
+
+    def stay_awake(self) -> AbstractContextManager[object]:
+        """Keep the device from sleeping for lack of input, if the system allows it. Any thread may end the block."""
+        return nullcontext()
 
     def uptime_s(self) -> float:
         """A monotonic clock that also advances while the device sleeps."""
@@ -191,6 +204,28 @@ class OperatingSystem(ABC):
     def die_when_closed(self, pipe: int, group: int = 0) -> None:
         """Have the kernel kill this or another process group when the far end of an unused pipe closes; -1 for none."""
 
+    def guard_group(self, group: int) -> AbstractContextManager[None]:
+        """Without `has_lifeline`, kill a process group if this process dies within the block. Raises OSError."""
+        return nullcontext()
+
+    def contain_descendants(self) -> None:
+        """Where there are no process groups, make all that this process starts from now on end with it."""
+
+    def start_lasting(self, command: Sequence[str], **options: Any) -> tuple[subprocess.Popen[Any], bool]:
+        """Start a child with `Popen`. Also returns whether it can outlive the login session. Raises OSError."""
+        return subprocess.Popen(command, **options), True
+
+    def portable_search_path(self, search_path: str) -> str:
+        """A `PATH` without the folders whose programs are unrelated to those of the same name on other systems."""
+        return search_path
+
+    def proportional_bytes(self, pid: int, *, anonymous: bool = False) -> int | None:
+        """The memory of a process, with each shared page divided among its users. None if unknown.
+
+        It takes some milliseconds per GiB. `anonymous` leaves out mapped files and shared memory.
+        """
+        return None
+
     def group_exists(self, group: int) -> bool:
         """Whether a process group has members; False where there are no groups."""
         return False
@@ -223,6 +258,10 @@ class OperatingSystem(ABC):
 
     def is_in_memory(self, folder: Path) -> bool:
         """Whether the files of a folder are known to take memory instead of disk space."""
+        return False
+
+    def is_on_network(self, folder: Path) -> bool:
+        """Whether a folder is known to be on a disk that other machines may mount too."""
         return False
 
     def allows_programs(self, folder: Path) -> bool:
@@ -336,6 +375,14 @@ class OperatingSystem(ABC):
     @abstractmethod
     def shell_line(self, words: Sequence[str]) -> str:
         """Quote and join arguments for the usual shell."""
+
+    def expand_patterns(self, words: Sequence[str]) -> list[str]:
+        """Replace arguments with `*` or `?` by the files that they match, where the shell has not done so."""
+        return list(words)
+
+    def expand_home(self, word: str) -> str:
+        """Replace `~` at the start of an argument, where the shell has not done so."""
+        return word
 
     def prepare_output(self, stream: TextIO) -> None:
         """Choose the encoding for stdout or stderr of a command."""

@@ -32,6 +32,10 @@ _MOUNT: Final = Path("/sys/fs/cgroup")
 _TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
 """Excludes ttyS and ttyUSB, which connect machines."""
 _GRAPHICAL: Final = {"TYPE=x11", "TYPE=wayland", "TYPE=mir"}
+_SESSIONS: Final = Path("/run/systemd/sessions")
+_NETWORK_FILE_SYSTEMS: Final = frozenset(
+    {"nfs", "nfs4", "cifs", "smb3", "afs", "ceph", "lustre", "gpfs", "beegfs", "panfs", "glusterfs", "sshfs"}
+)
 _M_ARENA_MAX: Final = -8
 
 
@@ -72,12 +76,25 @@ class Linux(posix.Posix):
     def input_idle_s(self) -> float | None:
         """Terminals record their last read to within 8 seconds. A desktop answers only its own user."""
         with contextlib.suppress(OSError):
+            if graphical_session(_SESSIONS, except_user=self.user_id()):
+                return 0.0
+            terminals = [path for pattern in _TERMINALS for path in Path("/dev").glob(pattern)]
             seconds: float | None = _desktop.DESKTOP.idle_s()
             if seconds is not None:
-                return seconds
-            if not graphical_session(Path("/run/systemd/sessions")):
-                return last_read_s((path for each in _TERMINALS for path in Path("/dev").glob(each)), time.time())
+                others_s = last_read_s(terminals, time.time(), except_user=self.user_id())
+                return seconds if others_s is None else min(seconds, others_s)
+            if not graphical_session(_SESSIONS):
+                return last_read_s(terminals, time.time())
         return None
+
+    def stay_awake(self) -> contextlib.AbstractContextManager[object]:
+        inhibitors: contextlib.AbstractContextManager[object] = _desktop.inhibit_idle_sleep()
+        return inhibitors
+
+    def proportional_bytes(self, pid: int, *, anonymous: bool = False) -> int | None:
+        sizes = dict(re.findall(r"(?m)^(Pss\w*):\s+(\d+) kB", _read(Path(f"/proc/{pid}/smaps_rollup"))))
+        size = sizes.get("Pss_Anon" if anonymous else "Pss") or sizes.get("Pss")  # Linux 5.3 added the first
+        return None if size is None else int(size) * 1024
 
     def uptime_s(self) -> float:
         return time.clock_gettime(time.CLOCK_BOOTTIME)
@@ -113,11 +130,10 @@ class Linux(posix.Posix):
             ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
 
     def is_in_memory(self, folder: Path) -> bool:
-        with contextlib.suppress(OSError):
-            disk = os.stat(folder).st_dev
-            number = f"{os.major(disk)}:{os.minor(disk)}"
-            return bool(re.search(rf"(?m)^\d+ \d+ {number} .* - (tmpfs|ramfs) ", _read(Path("/proc/self/mountinfo"))))
-        return False
+        return _file_system(folder) in ("tmpfs", "ramfs")
+
+    def is_on_network(self, folder: Path) -> bool:
+        return _file_system(folder).removeprefix("fuse.") in _NETWORK_FILE_SYSTEMS
 
     def allows_programs(self, folder: Path) -> bool:
         with contextlib.suppress(OSError):
@@ -263,35 +279,47 @@ def _read(file: Path) -> str:
         return ""
 
 
-def last_read_s(terminals: Iterable[Path], now: float) -> float | None:
+def _file_system(folder: Path) -> str:
+    """The type of a folder's file system; empty if unknown."""
+    with contextlib.suppress(OSError):
+        disk = os.stat(folder).st_dev
+        number = f"{os.major(disk)}:{os.minor(disk)}"
+        if found := re.search(rf"(?m)^\d+ \d+ {number} .* - (\S+) ", _read(Path("/proc/self/mountinfo"))):
+            return found[1]
+    return ""
+
+
+def last_read_s(terminals: Iterable[Path], now: float, except_user: int | None = None) -> float | None:
     """Seconds since any of these terminals was last read from; None if there are none.
 
     Args:
         terminals: their device files; those that vanish meanwhile are ignored.
         now: seconds since 1970.
+        except_user: the terminals of this user do not count.
     """
     newest: float | None = None
     for path in terminals:
         try:
-            at = path.stat().st_atime
+            status = path.stat()
         except OSError:
             continue
-        newest = at if newest is None else max(newest, at)
+        if status.st_uid != except_user:
+            newest = status.st_atime if newest is None else max(newest, status.st_atime)
     return None if newest is None else max(0.0, now - newest)
 
 
-def graphical_session(folder: Path) -> bool:
+def graphical_session(folder: Path, except_user: int | None = None) -> bool:
     """True if a user is logged in at a screen and has not switched away, from the files of systemd's login manager."""
     try:
         files = [path for path in folder.iterdir() if not path.name.endswith(".ref")]
     except OSError:
         return False
-    return any(_is_graphical(path) for path in files)
+    return any(_is_graphical(path, except_user) for path in files)
 
 
-def _is_graphical(path: Path) -> bool:
+def _is_graphical(path: Path, except_user: int | None) -> bool:
     try:
         lines = set(path.read_text(errors="replace").splitlines())
     except OSError:  # a pipe without a reader, or a session that just ended
         return False
-    return "ACTIVE=1" in lines and "CLASS=user" in lines and bool(lines & _GRAPHICAL)
+    return {"ACTIVE=1", "CLASS=user"} <= lines and f"UID={except_user}" not in lines and bool(lines & _GRAPHICAL)

@@ -1,4 +1,4 @@
-"""Ask the user's Linux desktop how long its keyboard and mouse have been idle.
+"""Ask the user's Linux desktop how long its keyboard and mouse have been idle, and keep it from sleeping.
 
 Wayland compositors such as KWin and Sway have the ext-idle-notify protocol, GNOME has a D-Bus service instead, and X
 servers have the MIT-SCREEN-SAVER extension. Xwayland is never asked, since it sees only the input of its own windows.
@@ -30,6 +30,29 @@ TIMEOUT_S: Final = 1.0
 _NOTIFY_AFTER_MS: Final = 1000
 _DISPLAY, _REGISTRY, _CALLBACK, _SEAT, _NOTIFIER, _NOTIFICATION = range(1, 7)
 """Ids of the Wayland objects, in the order of their creation."""
+_REASON: Final = "A job is running"
+_SUSPEND_WHEN_IDLE: Final = 4
+_INHIBITORS: Final = (
+    ("SYSTEM", "org.freedesktop.login1", "/org/freedesktop/login1", ".Manager", ("idle", "meshwit", _REASON, "block")),
+    (
+        "SESSION",
+        "org.gnome.SessionManager",
+        "/org/gnome/SessionManager",
+        "",
+        ("meshwit", 0, _REASON, _SUSPEND_WHEN_IDLE),
+    ),
+    (
+        "SESSION",
+        "org.freedesktop.PowerManagement",
+        "/org/freedesktop/PowerManagement/Inhibit",
+        ".Inhibit",
+        ("meshwit", _REASON),
+    ),
+)
+"""The bus, service, object, suffix of the interface, and arguments of `Inhibit`, for logind, GNOME, and KDE or Xfce.
+
+Desktops have their own timers. Logind's `sleep` lock would stop those too, but also the user's own request to sleep.
+"""
 
 
 class DesktopInput:
@@ -68,6 +91,26 @@ class DesktopInput:
 
 DESKTOP: Final = DesktopInput()
 atexit.register(DESKTOP.close)
+
+
+@contextlib.contextmanager
+def inhibit_idle_sleep() -> Iterator[None]:
+    """Hold an inhibitor of each service that answers. They end with their connection or descriptor."""
+    runtime = os.environ.get("XDG_RUNTIME_DIR") or f"/run/user/{os.getuid()}"
+    buses = {"SYSTEM": "unix:path=/run/dbus/system_bus_socket", "SESSION": f"unix:path={runtime}/bus"}
+    with contextlib.ExitStack() as stack:
+        for bus, service, path, suffix, arguments in _INHIBITORS:
+            address = os.environ.get(f"DBUS_{bus}_BUS_ADDRESS") or buses[bus]
+            with contextlib.suppress(OSError, ValueError, RuntimeError, ImportError, _jeepney.DBusErrorResponse):
+                connection = stack.enter_context(_dbus.open_dbus_connection(address, enable_fds=True))
+                signature = "".join("s" if isinstance(argument, str) else "u" for argument in arguments)
+                target = _jeepney.DBusAddress(path, service, service + suffix)
+                call = _jeepney.new_method_call(target, "Inhibit", signature, arguments)
+                call.header.flags |= _jeepney.MessageFlag.no_auto_start
+                for value in connection.send_and_get_reply(call, timeout=TIMEOUT_S).body:
+                    if isinstance(value, _jeepney.FileDescriptor):
+                        stack.enter_context(value)
+        yield
 
 
 class _WaylandIdle:

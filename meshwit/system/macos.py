@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import math
+import os
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
@@ -17,8 +20,12 @@ if TYPE_CHECKING:
     import ctypes
     import platform
     import socket
+    import subprocess
+
+    import psutil
 else:
     ctypes, platform, socket = map(lazy_module, ("ctypes", "platform", "socket"))
+    subprocess, psutil = map(lazy_module, ("subprocess", "psutil"))
 
 _ANY_INPUT: Final = 0xFFFFFFFF  # kCGAnyInputEventType
 _HARDWARE: Final = 1  # kCGEventSourceStateHIDSystemState
@@ -61,6 +68,20 @@ class MacOS(posix.Posix):
         since.argtypes = [ctypes.c_int32, ctypes.c_uint32]
         seconds = float(since(_HARDWARE, _ANY_INPUT))
         return seconds if math.isfinite(seconds) else None  # infinite outside a login session
+
+    @contextmanager
+    def stay_awake(self) -> Iterator[None]:
+        with ExitStack() as stack:
+            with suppress(OSError):
+                command = ["/usr/bin/caffeinate", "-i", "-w", str(os.getpid())]
+                stack.callback(stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL)).kill)
+            yield
+
+    def is_on_network(self, folder: Path) -> bool:
+        with suppress(OSError):
+            disks = [disk for disk in psutil.disk_partitions(all=True) if disk.fstype in ("nfs", "smbfs", "afpfs")]
+            return any(folder.resolve().is_relative_to(disk.mountpoint) for disk in disks)
+        return False
 
     def uptime_s(self) -> float:
         return time.clock_gettime(time.CLOCK_MONOTONIC)

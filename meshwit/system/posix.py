@@ -42,6 +42,9 @@ class Posix(OperatingSystem):
     _stdout_symbol = "stdout"
     _ctype_mask = 1  # LC_CTYPE_MASK
 
+    def node_name(self) -> str:
+        return os.uname().nodename.partition(".")[0].lower()
+
     def has_locale(self, name: str) -> bool:
         with suppress(OSError, AttributeError):  # `setlocale` would affect other threads
             libc = ctypes.CDLL(None)
@@ -70,6 +73,16 @@ class Posix(OperatingSystem):
         except OSError:
             return False
         return True
+
+    @contextmanager
+    def guard_group(self, group: int) -> Iterator[None]:
+        command = ["/bin/sh", "-c", f"read line; kill -s KILL -- -{group}"]
+        quiet = subprocess.DEVNULL
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=quiet, stderr=quiet, process_group=0) as guard:
+            try:
+                yield
+            finally:
+                guard.kill()
 
     def kill_own_group(self) -> None:
         if os.getpgrp() == os.getpid():

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
 
 from meshwit.lazy import lazy_module
@@ -19,6 +19,7 @@ assert sys.platform == "win32" or not TYPE_CHECKING
 
 if TYPE_CHECKING:
     import ctypes
+    import glob
     import mmap
     import msvcrt
     import socket
@@ -26,9 +27,12 @@ if TYPE_CHECKING:
     import winreg
 
     import psutil
+
+    from meshwit.system import windows_objects as _objects
 else:
     ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
+    glob, _objects = map(lazy_module, ("glob", "meshwit.system.windows_objects"))
 
 _LOCKED_BYTE: Final = 1 << 20
 """A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
@@ -45,6 +49,8 @@ class Windows(OperatingSystem):
     venv_python = "Scripts/python.exe"
     permission_mask = 0o755  # Python reports every writable file as writable by all
     stored_mode_mask = 0o666
+    shell_alters_arguments = True  # the runtime of Git's `sh` halves `\\`, and cuts an argument after 8,186 characters
+    command_bytes_max = 32_000
 
     def version(self) -> str:
         # Since Python 3.12, platform.version() queries WMI, which is slow.
@@ -57,11 +63,35 @@ class Windows(OperatingSystem):
 
     def input_idle_s(self) -> float | None:
         with suppress(OSError, AttributeError):
+            if _objects.has_other_active_session():  # whose input is not reported
+                return 0.0
             last = (ctypes.c_uint32 * 2)(8, 0)  # LASTINPUTINFO: its own size, then milliseconds
             if ctypes.windll.user32.GetLastInputInfo(ctypes.byref(last)):
                 # Both counters wrap around after 49.7 days.
                 return float((ctypes.windll.kernel32.GetTickCount() - last[1]) & 0xFFFFFFFF) / 1000
         return None
+
+    def stay_awake(self) -> AbstractContextManager[object]:
+        return _objects.request_power("A meshwit job is running")
+
+    def contain_descendants(self) -> None:
+        _objects.enter_new_job()
+
+    def start_lasting(self, command: Sequence[str], **options: Any) -> tuple[subprocess.Popen[Any], bool]:
+        # OpenSSH keeps a session's processes in a job object, and kills them at logout.
+        flags = options.get("creationflags", 0) | subprocess.CREATE_BREAKAWAY_FROM_JOB
+        try:
+            process = subprocess.Popen(command, **options | {"creationflags": flags})
+        except PermissionError:
+            process = subprocess.Popen(command, **options)
+        return process, not ("SSH_CONNECTION" in os.environ and _objects.is_in_job(process.pid))
+
+    def portable_search_path(self, search_path: str) -> str:
+        # System32 has its own `convert`, `find`, `sort` and `timeout`; the Store's `python3` only offers a download.
+        system = os.environ.get("SYSTEMROOT", r"C:\Windows")
+        folders = [PureWindowsPath(folder) for folder in search_path.split(";") if folder]
+        kept = (folder for folder in folders if not folder.is_relative_to(system) and not folder.match("WindowsApps"))
+        return ";".join(map(str, kept))
 
     def python_options(
         self, environment: Mapping[str, str], *, detached: bool = True, venv: Path | None = None
@@ -136,10 +166,23 @@ class Windows(OperatingSystem):
     def shell_line(self, words: Sequence[str]) -> str:
         return subprocess.list2cmdline(words)
 
+    def expand_patterns(self, words: Sequence[str]) -> list[str]:
+        if "MSYSTEM" in os.environ:  # Git's shell has left only quoted patterns
+            return list(words)
+        return [path for word in words for path in _matches(word) or [word]]
+
+    def expand_home(self, word: str) -> str:
+        return os.path.expanduser(word) if word[:2] in ("~/", "~\\") and "MSYSTEM" not in os.environ else word
+
     def prepare_output(self, stream: TextIO) -> None:
         # A console has UTF-8 already. Pipes and files get the ANSI code page, which lacks most characters.
         if isinstance(stream, io.TextIOWrapper) and not os.environ.get("PYTHONIOENCODING"):
             stream.reconfigure(encoding="utf-8")
+
+
+def _matches(pattern: str) -> list[str]:
+    """Brackets are ordinary characters, as in the commands of Windows."""
+    return sorted(glob.glob(pattern.replace("[", "[[]"), recursive=True)) if {"*", "?"} & set(pattern) else []
 
 
 def _read_key(timeout_s: float) -> str:

@@ -112,3 +112,13 @@ def test_a_graphical_session_in_use_hides_its_person(tmp_path, session, graphica
     (tmp_path / "2").write_text(session)
     assert graphical_session(tmp_path) is graphical
     assert not graphical_session(tmp_path / "none")
+
+
+def test_only_the_active_session_of_another_user_counts_as_theirs(tmp_path):
+    (tmp_path / "2").write_text("UID=1000\nACTIVE=1\nCLASS=user\nTYPE=wayland\n")
+    (tmp_path / "3").write_text("UID=1001\nACTIVE=0\nCLASS=user\nTYPE=x11\n")
+    assert not graphical_session(tmp_path, except_user=1000)
+    assert graphical_session(tmp_path, except_user=1001)
+    owner = (tmp_path / "2").stat().st_uid
+    assert last_read_s([tmp_path / "2"], 0.0, except_user=owner) is None
+    assert last_read_s([tmp_path / "2"], 0.0, except_user=owner + 1) == 0.0
