@@ -6,9 +6,10 @@ import contextlib
 import os
 import shutil
 import subprocess
+import tempfile
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import IO, Final, NamedTuple
@@ -54,6 +55,8 @@ def run_process(
     """Run a process with these standard streams until it ends. Raises OSError if it cannot start."""
     timed_out = threading.Event()
     with contextlib.ExitStack() as stack:
+        if SYSTEM.shell_alters_arguments:
+            arguments = stack.enter_context(_command_in_file(arguments))
         lifeline = os.pipe() if SYSTEM.has_lifeline else ()
         for end in reversed(lifeline):
             stack.callback(os.close, end)
@@ -64,6 +67,8 @@ def run_process(
         stack.callback(_end, process, threading.Event())
         if lifeline:
             SYSTEM.die_when_closed(lifeline[0], process.pid)
+        else:
+            stack.enter_context(SYSTEM.guard_group(process.pid))
         if timeout_s:
             timer = threading.Timer(timeout_s, _end, (process, timed_out))
             timer.start()
@@ -76,6 +81,17 @@ def run_process(
         if is_left:
             SYSTEM.end_group(process.pid, force=True)
         return ProcessEnd(code, timed_out.is_set(), is_left and code >= 0)
+
+
+@contextlib.contextmanager
+def _command_in_file(arguments: Sequence[str]) -> Iterator[Sequence[str]]:
+    """Turn `sh -c COMMAND` into `sh FILE`, and leave other arguments as they are."""
+    if list(arguments[1:-1]) != ["-c"] or Path(arguments[0]).stem.lower() not in SYSTEM.posix_shells:
+        yield arguments
+        return
+    with tempfile.TemporaryDirectory(prefix="meshwit-", ignore_cleanup_errors=True) as folder:
+        (file := Path(folder, "command")).write_bytes(os.fsencode(arguments[2]))
+        yield [arguments[0], file.as_posix()]
 
 
 def _end(process: subprocess.Popen[bytes], timed_out: threading.Event) -> None:

@@ -30,6 +30,7 @@ _NEUTRAL_LOCALES: Final = ("C.UTF-8", "C.utf8", "UTF-8", "en_US.UTF-8")
 """Stand-ins for a missing locale, best first. Older versions of macOS have only the last two."""
 _USES_LOCALE: Final = re.compile(r"sort|ls|comm|join|date|cal|printf|seq|numfmt|[gm]?awk|iconv|locale|R|Rscript|java")
 """Programs whose output depends on the order or the formats of a locale."""
+_OF_SYSTEM32: Final = frozenset({"convert", "expand", "fc", "find", "more", "ping", "sort", "timeout", "tree"})
 
 
 class RunHost(NamedTuple):
@@ -73,6 +74,8 @@ def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     if not host.is_home:
         without_locale = {name: value for name, value in own.items() if not _LOCALE.fullmatch(name)}
         variables, dropped = adopt_variables(without_locale, host.variables)
+        if not _is_from_windows(host) and "PATH" in variables:
+            variables["PATH"] = SYSTEM.portable_search_path(variables["PATH"])
     elif host.variables:
         variables = {name: value for name, value in own.items() if _THREAD_LIMIT.fullmatch(name)} | dict(host.variables)
     else:
@@ -86,6 +89,10 @@ def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     variables |= dict.fromkeys(missing, next(filter(_has_locale, _NEUTRAL_LOCALES), "C"))
     dropped = {name: value for name, value in dropped.items() if name not in explicit}
     return RunVariables(variables, dropped, sorted(set(missing.values())))
+
+
+def _is_from_windows(host: RunHost) -> bool:
+    return host.variables.get("OS") == "Windows_NT"
 
 
 def _missing_locales(variables: Mapping[str, str]) -> dict[str, str]:
@@ -104,6 +111,12 @@ def check_device(request: RunRequest, host: RunHost, search_path: str | None) ->
         for name in request.programs:
             if not shutil.which(name, path=search_path):
                 raise FileNotFoundError(f"{name} is not installed")
+        if _is_from_windows(host) and SYSTEM.name != "windows":
+            words = ShellScanner().feed(os.fsdecode(request.command)).words()
+            if name := next((word.text for word in words if word.is_program and word.text in _OF_SYSTEM32), ""):
+                raise FileNotFoundError(f"Windows has another program called {name}")
+        if len(request.command) > SYSTEM.command_bytes_max:
+            raise ValueError(f"the command is longer than {SYSTEM.command_bytes_max:,} bytes")
         _check_locale(request)
     if request.probe and probe_output(request.probe[0], search_path) != request.probe[1]:
         raise ValueError(f"`{request.probe[0]}` prints something else than for the caller")

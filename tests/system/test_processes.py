@@ -94,3 +94,21 @@ def test_a_worker_start_may_take_long_while_it_makes_progress(monkeypatch, tmp_p
             return list((await results.get()).values)
 
     assert asyncio.run(main()) == [42]
+
+
+@pytest.mark.parametrize("has_lifeline", sorted({False, SYSTEM.has_lifeline}))
+def test_programs_end_with_a_killed_worker(has_lifeline):
+    worker = f"""if True:
+        import os, pathlib, sys
+        from meshwit.programs.process import run_process
+        from meshwit.system import SYSTEM
+        SYSTEM.has_lifeline = {has_lifeline}
+        SYSTEM.contain_descendants()
+        child = "import time; time.sleep(0.5); print('running', flush=True); time.sleep(600)"
+        parent = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]], stdout=sys.stdout)"
+        streams = [sys.stdin, sys.stdout, sys.stdout]
+        run_process([sys._base_executable, "-c", parent, child], pathlib.Path(), os.environ, streams, None)"""
+    with python(worker) as process:
+        assert process.stdout.readline() == "running\n"
+        process.kill()
+        assert process.communicate(timeout=120)[0] == ""  # no process holds the pipe any more

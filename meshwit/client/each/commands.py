@@ -11,6 +11,7 @@ from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import ensure_peer
 from meshwit.client.each.inputs import Record
 from meshwit.client.each.run_streams import Placement, RunStreams
+from meshwit.client.each.windows_paths import keep_backslashes, with_slashes
 from meshwit.client.working_alone import in_task
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
@@ -28,7 +29,9 @@ def command_text(
     words: Sequence[str], names: Sequence[str], marker: str = "{}", *, quoted: bool = False, appends: bool = True
 ) -> str:
     """Join the words. If it `appends`, a command without a replacement string gets the values at its end."""
-    text = " ".join(quote(each) if quoted and each != marker else each for each in words)
+    if os.sep == "\\":
+        words = [with_slashes(word) if quoted else keep_backslashes(word) for word in words]
+    text = " ".join(quote(word) if quoted and word != marker else word for word in words)
     return f"{text} {marker}".lstrip() if appends and not Template(text, names, marker).has_fields else text
 
 

@@ -12,10 +12,13 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from meshwit.programs.shell_syntax import quote
+from meshwit.system import SYSTEM
 
 SEPARATORS: Final = (":::", ":::+", "::::", "::::+")
 COMMAND_BYTES_MAX: Final = 120_000
 """Linux allows 128 KiB for one argument, and the shell gets a command as one."""
+FILLED_BYTES_MAX: Final = 30_000
+"""For `-X`. Any device may get the command, and Windows allows 32,767 characters with the program's path."""
 BLOCK_BYTES_MAX: Final = 2**31
 Record: TypeAlias = Sequence[str]
 
@@ -92,7 +95,7 @@ def parse_sources(arguments: Sequence[str], format: InputFormat) -> tuple[list[s
     marks = [*(at for at, each in enumerate(arguments) if each in SEPARATORS), len(arguments)]
     sources = []
     for start, stop in itertools.pairwise(marks):
-        mark, given = arguments[start], list(arguments[start + 1 : stop])
+        mark, given = arguments[start], SYSTEM.expand_patterns(arguments[start + 1 : stop])
         for lines in map(format.lines, given) if mark.startswith("::::") else [given]:
             sources.append(format.source(lines, linked=mark.endswith("+")))
     return list(arguments[: marks[0]]), sources
@@ -132,7 +135,7 @@ def spread(records: Iterable[Record], slots: int, command: str) -> Iterator[Reco
     words = [each for each in command.split() if "{" in each] or [""]
     uses, around = max(1, command.count("{")), sum(len(os.fsencode(each)) + 3 for each in words)
     group: list[Record] = []
-    room = full = COMMAND_BYTES_MAX - len(os.fsencode(command))
+    room = full = FILLED_BYTES_MAX - len(os.fsencode(command))
     for record in records:
         needed = sum(uses * len(os.fsencode(quote(each))) + around for each in record)
         if group and needed > room:

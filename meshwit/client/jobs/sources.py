@@ -12,6 +12,7 @@ from meshwit.client.errors import CommandError
 from meshwit.files.atomic_write import whole_file
 from meshwit.files.encoding import decode_text
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import difflib
@@ -48,7 +49,7 @@ def read_source(name: str) -> ScriptSource:
 def expand_folders(names: Sequence[str]) -> list[str]:
     """Replace each folder by the scripts in it, sorted. Raises CommandError for a folder without scripts."""
     found: list[str] = []
-    for name in names:
+    for name in SYSTEM.expand_patterns(names):
         if name != STDIN and Path(name).is_dir():
             scripts = sorted(str(path) for path in Path(name).rglob("*.wit"))
             if not scripts:

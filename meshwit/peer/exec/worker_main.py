@@ -443,6 +443,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime) -> None:
     told = sys.argv[1]
     given = msgspec.json.decode(told, type=WorkerConfig) if told.startswith("{") else None
     SYSTEM.die_when_closed(given.lifeline if given is not None else int(told))
+    SYSTEM.contain_descendants()
     fd_in, fd_out = os.dup(0), os.dup(1)
     SYSTEM.set_binary(fd_in)
     SYSTEM.set_binary(fd_out)
