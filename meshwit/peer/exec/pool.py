@@ -473,7 +473,7 @@ class WorkerPool:
     def _poll(self) -> None:
         self._poll_timer = None
         effects: list[do.Effect] = []
-        for seen in self._crew.look():
+        for seen in self._crew.look(self._core.memory_max_bytes):
             effects += self._core.observed(*seen, self._loop.time())
         self._perform(effects)
 

@@ -271,6 +271,12 @@ class PoolCore:
             self._dispatch.dispatch(now, effects)
         return effects
 
+    def memory_max_bytes(self, slot_index: int) -> int | None:
+        """The limit for the task in a slot; None if it has no task or no limit."""
+        run = self._slots[slot_index].running
+        step = None if run is None else self._ledger.steps.get(run.step_id)
+        return None if step is None else step.memory_max_bytes
+
     def observed(
         self, slot_index: int, serial: int, position: int, ran_s: float, memory_bytes: int, now: float
     ) -> list[Effect]:

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 import time
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 from typing import Final
 
 import psutil
 
 from meshwit.system import SYSTEM
+from meshwit.system.process_memory import shared_total
 
 _FAMILY_REFRESH_S: Final = 0.5
 _FAMILY_COST_MAX: Final = 0.02
 """Share of time for finding new processes: with many processes, searches are less frequent."""
+_EXACT_PAUSE: Final = 5
+"""Pause after an exact measurement, as a multiple of its time. Lower takes more of a core; higher delays a kill."""
 
 
 def own_memory_bytes(process: psutil.Process) -> int:
@@ -33,12 +38,14 @@ class ProcessTrees:
         self._roots: dict[int, psutil.Process] = {}
         self._children: dict[int, list[psutil.Process]] = {}
         self._walk_due = 0.0
+        self._exact: dict[int, Future[int]] = {}
 
     def memory_bytes(self, pids: Iterable[int], *, search: bool = True) -> dict[int, int]:
         """Return the bytes that each process and its descendants use, by pid; `search` for new descendants if due."""
         wanted = set(pids)
         for pid in self._roots.keys() - wanted:
             del self._roots[pid]
+            self._exact.pop(pid, None)
         for pid in wanted - self._roots.keys():
             with contextlib.suppress(psutil.Error):
                 self._roots[pid] = psutil.Process(pid)
@@ -52,6 +59,19 @@ class ProcessTrees:
             for pid, root in self._roots.items()
         }
 
+    def verify(self, pid: int, estimate: int, limit: int | None) -> int:
+        """Correct a result of `memory_bytes` that exceeds a limit. Returns the limit while a thread measures.
+
+        Resident sizes count the pages that forked processes share once for each of them.
+        """
+        if limit is None or estimate <= limit or pid not in self._roots or not self._children.get(pid):
+            self._exact.pop(pid, None)
+            return estimate
+        if pid not in self._exact:
+            arguments = [self._roots[pid], *self._children[pid]], limit, self._exact.setdefault(pid, Future())
+            threading.Thread(target=_measure_exactly, args=arguments, name="meshwit-memory", daemon=True).start()
+        return self._exact.pop(pid).result() if self._exact[pid].done() else limit
+
     def _walk(self) -> None:
         """Find the descendants of each root that belong to no other root."""
         below = SYSTEM.children if SYSTEM.lists_children else _children_by_search()
@@ -64,6 +84,14 @@ class ProcessTrees:
                     with contextlib.suppress(psutil.Error):
                         self._children.setdefault(root, []).append(psutil.Process(pid))
                     waiting += below(pid)
+
+
+def _measure_exactly(family: list[psutil.Process], limit: int, result: Future[int]) -> None:
+    began = time.monotonic()
+    size = shared_total(family, limit, own_memory_bytes, anonymous=True)
+    if size <= limit:
+        time.sleep(_EXACT_PAUSE * (time.monotonic() - began))
+    result.set_result(size)
 
 
 def _children_by_search() -> Callable[[int], list[int]]:

@@ -264,8 +264,8 @@ class WorkerSupervisor:
             pipe_threads=self._pipe_threads,
         )
 
-    def look(self) -> list[BusyWorker]:
-        """Observe the busy worker processes; a process that has ended leaves its slot."""
+    def look(self, memory_max_bytes: Callable[[int], int | None]) -> list[BusyWorker]:
+        """Observe the busy worker processes, given the limit of each slot. One that has ended leaves its slot."""
         busy: list[tuple[int, int, Progress]] = []
         for slot, worker in enumerate(self.workers):
             if worker is not None:
@@ -276,9 +276,8 @@ class WorkerSupervisor:
         now_ns = time.perf_counter_ns()
         lasts = any(at.ran_s(now_ns) > _FAMILY_AFTER_S for _, _, at in busy)
         memory = self._trees.memory_bytes((pid for _, pid, _ in busy), search=lasts)
-        return [
-            BusyWorker(slot, at.serial, at.position, at.ran_s(now_ns), memory.get(pid, 0)) for slot, pid, at in busy
-        ]
+        memory = {pid: self._trees.verify(pid, memory.get(pid, 0), memory_max_bytes(slot)) for slot, pid, _ in busy}
+        return [BusyWorker(slot, at.serial, at.position, at.ran_s(now_ns), memory[pid]) for slot, pid, at in busy]
 
     async def all_ended(self) -> None:
         """Wait, for a limited time, until every slot is empty."""

@@ -26,6 +26,7 @@ import psutil
 
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.process_memory import shared_total
 from meshwit.system.sandbox import broker, landlock, tiers
 from meshwit.system.sandbox.policy import Exceeded, SandboxPolicy
 from meshwit.system.sandbox.seccomp import SeccompFilter
@@ -155,14 +156,14 @@ class Warden:
         limits = self._policy.limits
         while True:
             time.sleep(WATCH_S)
-            threads = memory = 0
-            for process in self._processes():
+            threads, family = 0, self._processes()
+            for process in family:
                 with contextlib.suppress(psutil.Error):
                     threads += process.num_threads()
-                    memory += process.memory_info().rss
             if threads > limits.processes:
                 return Exceeded.PROCESSES
-            if 0 < limits.memory_bytes < memory:
+            may_exceed = 0 < limits.memory_bytes < sum(map(_resident_bytes, family))
+            if may_exceed and shared_total(family, limits.memory_bytes, _resident_bytes) > limits.memory_bytes:
                 return Exceeded.MEMORY
 
     def _watch_disk(self) -> int:
@@ -201,6 +202,12 @@ class Warden:
                     SYSTEM.end_group(os.getpgid(process.pid), force=True)  # atomic, even against a process that forks
             if self._childless.wait(0.005):
                 return
+
+
+def _resident_bytes(process: psutil.Process) -> int:
+    with contextlib.suppress(psutil.Error):
+        return int(process.memory_info().rss)
+    return 0
 
 
 def _remove(policy: SandboxPolicy) -> None:

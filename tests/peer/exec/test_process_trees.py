@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 
 import psutil
 import pytest
 
 from meshwit.peer.exec import process_trees
 from meshwit.system import SYSTEM
-from tests.portability import needs_posix
+from tests.portability import needs_linux, needs_posix
 
 PARENT = """
 import subprocess, sys
@@ -40,3 +41,32 @@ def test_the_memory_of_a_child_counts_for_its_root_alone(is_listed, monkeypatch)
         parent.communicate(b"\n")
         other.communicate(b"\n")
     assert trees.memory_bytes([parent.pid]) == {parent.pid: 0}
+
+
+FORKS = """
+import os, sys
+data = bytearray(b"a") * 60_000_000
+for _ in range(6):
+    ready, told = os.pipe()
+    if not os.fork():
+        if sys.argv[1] == "writes":
+            data[::4096] = bytes(len(data[::4096]))
+        os.write(told, b".")
+        os._exit(len(os.read(0, 1)))
+    os.read(ready, 1)
+print(flush=True)
+os.read(0, 1)
+"""
+
+
+@pytest.mark.parametrize("use", ["shares", "writes"])
+@needs_linux("proportional sizes")
+def test_forked_children_count_only_with_the_pages_that_they_copy(use):
+    limit, trees = 200_000_000, process_trees.ProcessTrees()
+    with subprocess.Popen([sys.executable, "-c", FORKS, use], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as task:
+        task.stdout.readline()
+        estimate = trees.memory_bytes([task.pid])[task.pid]
+        assert estimate > limit
+        while (size := trees.verify(task.pid, estimate, limit)) == limit:
+            time.sleep(0.01)
+    assert size > 60_000_000 and (size > limit) == (use == "writes")
