@@ -26,7 +26,7 @@ from meshwit.codec import Codec, CodecError
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox, start_sandboxed
 from meshwit.system.sandbox.policy import Exceeded, SandboxLimits, SandboxPolicy
-from meshwit.system.sandbox.tiers import seatbelt_prefix
+from meshwit.system.sandbox.tiers import apparmor_remedy, seatbelt_prefix
 from tests.sandboxes import sandbox_of
 
 MIB = 1 << 20
@@ -289,3 +289,63 @@ def test_up_refuses_a_missing_sandbox_and_invalid_amounts(tmp_path, options):
     )  # fmt: skip
     assert done.returncode == 2 and f"{options.split()[0]}: " in done.stderr
     assert list(tmp_path.iterdir()) == []
+
+
+def test_pages_that_forked_children_share_count_once(make_policy):
+    code = """
+import os, time
+data = b"a" * 60_000_000
+for _ in range(6):
+    if not os.fork():
+        time.sleep(0.5)
+        os._exit(0)
+for _ in range(6):
+    os.wait()
+"""
+    with running(make_policy(memory_bytes=200 * MIB), code) as (warden, _):
+        assert warden.wait() == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["Rscript", "-e", "cat(median(c(1, 42, 99)), head(letters, 1))"],
+        ["java", "A.java"],
+        ["perl", "-MPOSIX", "-e", "print floor(42.5), ' a'"],
+    ],
+    ids=lambda command: command[0],
+)
+def test_the_runtimes_of_the_system_start(make_policy, command):
+    if not shutil.which("javac" if command[0] == "java" else command[0], path="/usr/bin"):
+        pytest.skip(f"needs {command[0]}")
+    policy = make_policy()
+    digest = 'java.security.MessageDigest.getInstance("SHA-256").getDigestLength()'
+    body = f'System.out.print({digest} + 10 + " a");'
+    source = "class A { public static void main(String[] a) throws Exception { " + body + " } }"
+    (policy.scratch / "A.java").write_text(source)
+    with running(policy, "import subprocess, sys; subprocess.run(sys.argv[1:])", *command) as (_, output):
+        assert output.read() == b"42 a"
+
+
+def test_the_start_method_of_newer_pythons_works(make_policy):
+    code = """
+import getpass, multiprocessing, os
+context = multiprocessing.get_context("forkserver")
+(process := context.Process(target=print, args=[getpass.getuser()])).start()
+process.join()
+if os.environ["MESHWIT_IN_SANDBOX"] == "bubblewrap":
+    with context.Pool(1) as pool:
+        assert pool.map(abs, [-1, -2]) == [1, 2]
+"""
+    with running(make_policy(), code) as (warden, output):
+        assert (output.read(), warden.wait()) == (b"sandbox\n", 0)
+
+
+def test_the_remedy_for_apparmor_is_given_only_where_it_restricts(tmp_path):
+    setting = tmp_path / "setting"
+    assert not apparmor_remedy(setting)
+    setting.write_text("0\n")
+    assert not apparmor_remedy(setting)
+    setting.write_text("1\n")
+    assert "flags=(unconfined) { userns, }" in apparmor_remedy(setting)

@@ -35,6 +35,7 @@ from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import read_membership
 from meshwit.peer.wire.addresses import Address
 from meshwit.system import SYSTEM
+from meshwit.system.sandbox.tiers import BUBBLEWRAP, apparmor_remedy
 
 BROWSE_S: Final = 1.5
 DIAL_LIMIT_S: Final = 2.5
@@ -69,6 +70,10 @@ def _sandbox_finding(home: Path, mesh: MeshView | None) -> Finding:
         what = f"the sandbox is off; `meshwit up --sandbox` would use {found.tier}"
     else:
         what = "no sandbox is available for other people's code"
+    if found.problem.startswith(BUBBLEWRAP) and (remedy := apparmor_remedy()):
+        why = f"AppArmor restricts user namespaces, and without bubblewrap `multiprocessing` fails ({found.problem})"
+        is_on = mesh is not None and SANDBOX in mesh.me.capabilities
+        return Finding(state="warn" if is_on else "ok", what=what, why=why, do=remedy)
     return Finding(state="ok", what=what, why=found.problem)
 
 

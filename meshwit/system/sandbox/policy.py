@@ -22,11 +22,18 @@ _SYSTEM: Final = """
     /usr/local/bin /usr/local/sbin /usr/local/lib* /usr/local/include /usr/local/share
     /etc/alternatives /etc/ld.so.* /etc/ld-musl-* /etc/localtime /etc/passwd /etc/group /etc/nsswitch.conf
     /etc/os-release /etc/mime.types /etc/fonts /etc/ImageMagick-* /etc/python3* /etc/ssl/openssl.cnf
+    /etc/timezone /etc/locale.alias /etc/papersize /etc/crypto-policies /etc/perl /etc/groff /etc/octave*
+    /etc/ghostscript /var/lib/ghostscript /etc/texmf /var/lib/texmf
+    /etc/java*/*.cfg /etc/java*/*.properties /etc/java*/security /etc/java/*/*/conf/security /etc/java/*/*/lib
+    /etc/R/Renviron /etc/R/Rprofile.site /etc/R/Makeconf /etc/R/ldpaths /etc/R/repositories
     /System/Library /System/Volumes/Preboot/Cryptexes /Library/Developer/CommandLineTools /private/var/db/timezone
     /private/var/select /opt/homebrew/bin /opt/homebrew/lib /opt/homebrew/opt /opt/homebrew/Cellar
     /usr/local/opt /usr/local/Cellar
 """
-"""Installed software. `/etc`, `/opt` and `/usr/local` as a whole may hold passwords and data."""
+"""Installed software, and the configuration without which it does not start.
+
+`/etc`, `/opt` and `/usr/local` as a whole may hold passwords and data, as may Java's `management` and `Renviron.site`.
+"""
 _OF_PYTHON: Final = ("bin", "lib", "lib64", "pyvenv.cfg", "Python", "Resources")
 """The rest of a prefix may be a project or a home folder."""
 
@@ -89,6 +96,7 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
         for each in (self.inputs, self.scratch, self.scratch / "tmp", self.scratch / "home"):
             each.mkdir()
         (self.inputs / "meshwit").symlink_to(_package())
+        (self.inputs / "sitecustomize.py").symlink_to(Path(__file__).resolve().with_name("python_start.py"))
 
     def environment(self) -> dict[str, str]:
         """All variables inside. The owner's may hold secrets."""
@@ -96,6 +104,7 @@ class SandboxPolicy(msgspec.Struct, frozen=True):
             "PATH": search_path(self.readable),
             "HOME": str(self.scratch / "home"),
             "TMPDIR": str(self.scratch / "tmp"),
+            "USER": "sandbox",
             "LANG": "C.UTF-8",
             "PYTHONPATH": str(self.inputs),
             "MESHWIT_IN_SANDBOX": self.tier,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from pathlib import Path
 from typing import Final
 
 from meshwit.system import SYSTEM
@@ -17,6 +18,7 @@ TIER_VARIABLE: Final = "MESHWIT_SANDBOX"
 _SEATBELT_PROFILE: Final = """(version 1)
 (deny default)
 (allow process-fork process-exec file-read-metadata)
+(allow ipc-posix-sem)
 (deny process-info*)
 (allow signal (target same-sandbox))
 (allow process-info* (target same-sandbox))
@@ -33,6 +35,21 @@ def candidate_tiers() -> list[str]:
     """The tiers that this system may have, the strongest first."""
     tiers = {"linux": [BUBBLEWRAP, LANDLOCK], "macos": [SEATBELT]}.get(SYSTEM.name, [])
     return [each for each in tiers if os.environ.get(TIER_VARIABLE, "") in ("", each)]
+
+
+def apparmor_remedy(setting: Path = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")) -> str:
+    """How to allow `bwrap` if AppArmor restricts user namespaces, as Ubuntu does since 24.04; otherwise empty."""
+    try:
+        if setting.read_text().strip() != "1":
+            return ""
+    except OSError:
+        return ""
+    program = shutil.which("bwrap")
+    profile = (
+        f"abi <abi/4.0>, profile bwrap {os.path.realpath(program or '/usr/bin/bwrap')} flags=(unconfined) {{ userns, }}"
+    )
+    command = f"echo '{profile}' | sudo tee /etc/apparmor.d/bwrap && sudo apparmor_parser -r /etc/apparmor.d/bwrap"
+    return f"{'' if program else 'install bubblewrap, and '}let all users create namespaces through bwrap: {command}"
 
 
 def bubblewrap_prefix(policy: SandboxPolicy, seccomp_fd: int) -> list[str]:
