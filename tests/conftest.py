@@ -88,6 +88,8 @@ def pytest_runtest_logfinish() -> None:
 def pytest_sessionstart() -> None:
     """Processes that tests start end by signals, whatever shell started the tests, and do without Blender."""
     os.environ["MESHWIT_BLENDER"] = ""  # each new device would start it once, to ask for its version
+    for bus in ("SYSTEM", "SESSION"):  # busy peers would ask the desktop to stay awake
+        os.environ[f"DBUS_{bus}_BUS_ADDRESS"] = f"unix:path={os.devnull}"
     # What is ignored stays so over exec: after `nohup`, or in the background of a script, no child would hear of it.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)

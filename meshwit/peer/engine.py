@@ -50,6 +50,7 @@ from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
+from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.peer_routes import PeerRoutes
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.messages import PeerMessage
@@ -60,6 +61,7 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
 from meshwit.peer.system.home import PROMISED_FOLDER
+from meshwit.peer.system.wakefulness import awake_while
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import first_package_change
 from meshwit.plugins.registry import Registry, controller_versions
@@ -246,6 +248,16 @@ class JobEngine:
         stack.push_async_callback(self.services.worker_service.pools.close)
         stack.push_async_callback(self.services.close)
         await self.services.open()
+        await stack.enter_async_context(awake_while(self._has_work))
+
+    def _has_work(self) -> bool:
+        """Whether tasks run here or for a job led here. An open stream without items is no work."""
+        steps, leader = self.services.worker_service.host.slot_grants.hosted(), self.leader_service
+        return any(step.busy for step in steps) or any(
+            job.leader.in_flight if isinstance(job.leader, StreamLeader) else leader.has_tasks(job)
+            for job in leader.jobs
+            if not job.leader.paused
+        )
 
     def _send(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
         (self.outside if self.outside and is_outsider(peer) else self.routes).send(peer, message, buffers)
