@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from meshwit.lazy import lazy_module
-from meshwit.peer.system.home import default_folder
+from meshwit.peer.system.home import default_folder, machine_folder
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import read_start, remove_file, replace_file
 
@@ -44,7 +44,7 @@ class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def home_folder(home: Path | None = None) -> Path:
     """The configuration folder: the given one, MESHWIT_HOME, or the user's own."""
-    return default_folder() if home is None else home
+    return default_folder() if home is None else machine_folder(home)
 
 
 def new_token() -> str:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import getpass
@@ -16,6 +18,9 @@ else:
     getpass, platformdirs = lazy_module("getpass"), lazy_module("platformdirs")
 
 HOME_VARIABLE: Final = "MESHWIT_HOME"
+MACHINE_VARIABLE: Final = "MESHWIT_MACHINE"
+MACHINE_FILE: Final = "machine"
+"""Three lines on the machine that a home belongs to: its name, its id, and `network` or `local` for its disk."""
 MEMBERSHIP_FILE: Final = "membership.msgpack"
 PERSONS_FILE: Final = "persons.msgpack"
 ADDRESS_BOOK_FILE: Final = "address_book"
@@ -26,11 +31,57 @@ PROMISED_FOLDER: Final = "results"
 
 
 def default_folder() -> Path:
-    """`MESHWIT_HOME`, or the system's folder for a user's configuration."""
+    """`MESHWIT_HOME`, or the system's folder for a user's configuration; see `machine_folder`."""
     chosen = os.environ.get(HOME_VARIABLE, "").strip()
     if chosen:
-        return Path(chosen).expanduser().absolute()
-    return Path(platformdirs.user_config_dir("meshwit", appauthor=False, roaming=False))
+        return machine_folder(Path(chosen).expanduser().absolute())
+    return machine_folder(Path(platformdirs.user_config_dir("meshwit", appauthor=False, roaming=False)))
+
+
+def machine_folder(home: Path) -> Path:
+    """The home itself, or this machine's folder in it if the home belongs to another machine that shares it.
+
+    Machines that were cloned have one id, so names decide. A name can change, though: on a local disk, the ids must
+    differ too.
+    """
+    try:
+        name, machine_id, disk = (home / MACHINE_FILE).read_text(encoding="utf-8").splitlines()
+    except (OSError, ValueError):
+        return home
+    if name == (own_name := _machine_name()):
+        return home
+    has_other_id = bool(machine_id) and SYSTEM.machine_id() not in ("", machine_id)
+    is_shared = has_other_id or disk == "network" or SYSTEM.is_on_network(home)
+    return home / "machines" / own_name if is_shared else home
+
+
+def claim_folder(home: Path) -> Path:
+    """Tie a home to this machine, unless it belongs to another. Returns `machine_folder`.
+
+    A folder that cannot be written stays as it is.
+    """
+    if (folder := machine_folder(home)) != home:
+        return folder
+    with contextlib.suppress(OSError):
+        home.mkdir(mode=0o700, parents=True, exist_ok=True)
+        disk = "network" if SYSTEM.is_on_network(home) else "local"
+        content, file = f"{_machine_name()}\n{SYSTEM.machine_id()}\n{disk}\n".encode(), home / MACHINE_FILE
+        is_claimed = file.exists()
+        if machine_folder(home) == home and not (is_claimed and file.read_bytes() == content):
+            draft = home / f".{MACHINE_FILE}-{os.urandom(8).hex()}"
+            try:
+                draft.touch(0o600)
+                draft.write_bytes(content)
+                if is_claimed or not SYSTEM.rename_exclusive(draft, file):  # machines may start at once
+                    draft.replace(file)
+            finally:
+                draft.unlink(missing_ok=True)
+    return machine_folder(home)
+
+
+def _machine_name() -> str:
+    name = os.environ.get(MACHINE_VARIABLE) or SYSTEM.node_name()
+    return "".join(letter if letter.isalnum() else "-" for letter in name) or "unnamed"
 
 
 def account_name() -> str:

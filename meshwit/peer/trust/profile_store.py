@@ -2,6 +2,7 @@
 
     home/peers/1/   key.pem  certificate.pem  membership.msgpack  address_book  lock
     home/peers/2/   a second peer of the same user on the same device
+    home/machines/NAME/peers/1/   a peer of another machine that shares the folder
 
 A damaged file is an error with its remedy: no peer becomes a new device without its owner's knowledge.
 """
@@ -26,7 +27,9 @@ from meshwit.peer.system.home import (
     MEMBERSHIP_FILE,
     PERSONS_FILE,
     PROMISED_FOLDER,
+    claim_folder,
     default_folder,
+    machine_folder,
 )
 from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
@@ -169,7 +172,7 @@ class Home:
     """
 
     def __init__(self, folder: Path | None = None) -> None:
-        self.folder = folder or default_folder()
+        self.folder = machine_folder(folder) if folder else default_folder()
 
     def profile(self, name: str | None = None, entropy: Entropy = os.urandom) -> Profile:
         """The profile of that name, or the first that no running peer holds; created if necessary.
@@ -177,6 +180,7 @@ class Home:
         Raises:
             TrustError: a running peer holds it, the name is invalid, or a file is damaged.
         """
+        self.folder = claim_folder(self.folder)
         if name is None:
             return self._first_free(entropy)
         if not _PROFILE_NAME.fullmatch(name):

@@ -1,0 +1,58 @@
+"""Several machines that share one home folder."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.mesh.devices import ROOT
+from tests.netlab import require_netlab
+
+IDENTITY = """
+import pathlib, sys
+from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.mesh.saved_state import device_id
+from meshwit.peer.trust.profile_store import Home
+home = Home(pathlib.Path(sys.argv[1]))
+with home.profile() as profile:
+    assert home_folder(pathlib.Path(sys.argv[1])) == home.folder == profile.folder.parent.parent
+    print(profile.key.public_key.hex(), device_id(home.folder))
+"""
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Takes a profile on a machine with this name and id. Returns its key and its device id."""
+    require_netlab()
+    (tmp_path / "etc").mkdir()
+
+    def identify(name, machine_id):
+        (tmp_path / "etc" / "machine-id").write_text(machine_id)
+        line = f'hostname {name}; mount --bind {tmp_path}/etc /etc; exec "$@"'
+        python = [sys.executable, "-c", IDENTITY, tmp_path / "home"]
+        command = ["unshare", "--uts", "--mount", "sh", "-ec", line, "sh", *python]
+        return subprocess.check_output(command, cwd=ROOT).split()
+
+    return identify
+
+
+def test_each_machine_keeps_its_own_identity(start):
+    den, attic = start("den", "1"), start("attic", "2")
+    assert len({*den, *attic}) == 4
+    assert (start("attic", "2"), start("den.lab", "1")) == (attic, den)
+
+
+@pytest.mark.long
+def test_clones_on_a_network_disk_are_different_machines(start, tmp_path):
+    den = start("den", "1")
+    (tmp_path / "home" / "machine").write_text("den\n1\nnetwork\n")
+    assert len({*den, *start("attic", "1")}) == 4
+
+
+@pytest.mark.long
+def test_a_machine_stays_itself_after_an_upgrade_a_new_name_and_a_new_installation(start, tmp_path):
+    den = start("den", "1")
+    (tmp_path / "home" / "machine").unlink()
+    assert start("den", "1") == start("study", "1") == start("study", "2") == den
