@@ -32,6 +32,8 @@ class Gpu(msgspec.Struct, frozen=True):
         clock_mhz: highest clock of the cores.
         memory_clock_mhz: highest clock of the memory.
         memory_bus_bits: width of the memory bus.
+        uuid: `GPU-…`, as `CUDA_VISIBLE_DEVICES` accepts it.
+        instances: the UUID and bytes of each part, if MIG divides it.
     """
 
     name: str
@@ -40,6 +42,8 @@ class Gpu(msgspec.Struct, frozen=True):
     clock_mhz: int = 0
     memory_clock_mhz: int = 0
     memory_bus_bits: int = 0
+    uuid: str = ""
+    instances: tuple[tuple[str, int], ...] = ()
 
     @property
     def tflops(self) -> float:
@@ -88,18 +92,39 @@ def _probe() -> Gpus:
 
 
 def _gpu(handle: Any) -> Gpu:
-    name = pynvml.nvmlDeviceGetName(handle)  # bytes before nvidia-ml-py 11.510
-    memory = 0
-    with contextlib.suppress(pynvml.NVMLError):
-        memory = int(pynvml.nvmlDeviceGetMemoryInfo(handle).total)
     return Gpu(
-        name.decode(errors="replace") if isinstance(name, bytes) else str(name),
-        memory,
+        _text(pynvml.nvmlDeviceGetName(handle)),
+        _memory(handle),
         _optional_number(lambda: pynvml.nvmlDeviceGetNumGpuCores(handle)),
         _optional_number(lambda: pynvml.nvmlDeviceGetMaxClockInfo(handle, pynvml.NVML_CLOCK_SM)),
         _optional_number(lambda: pynvml.nvmlDeviceGetMaxClockInfo(handle, pynvml.NVML_CLOCK_MEM)),
         _optional_number(lambda: pynvml.nvmlDeviceGetMemoryBusWidth(handle)),
+        uuid=_uuid(handle),
+        instances=_instances(handle),
     )
+
+
+def _instances(handle: Any) -> tuple[tuple[str, int], ...]:
+    found = []
+    for index in range(_optional_number(lambda: pynvml.nvmlDeviceGetMaxMigDeviceCount(handle))):
+        with contextlib.suppress(pynvml.NVMLError):  # an unused place, or MIG is off
+            instance = pynvml.nvmlDeviceGetMigDeviceHandleByIndex(handle, index)
+            found.append((_uuid(instance), _memory(instance)))
+    return tuple(found)
+
+
+def _memory(handle: Any) -> int:
+    return _optional_number(lambda: pynvml.nvmlDeviceGetMemoryInfo(handle).total)
+
+
+def _uuid(handle: Any) -> str:
+    with contextlib.suppress(pynvml.NVMLError, AttributeError):
+        return _text(pynvml.nvmlDeviceGetUUID(handle))
+    return ""
+
+
+def _text(value: object) -> str:
+    return value.decode(errors="replace") if isinstance(value, bytes) else str(value)  # bytes before 11.510
 
 
 def _optional_number(ask: Callable[[], Any]) -> int:

@@ -168,9 +168,23 @@ def device_supply(declared: Mapping[str, int], found: Iterable[Gpu]) -> Resource
     """Combine the owner's declarations with the GPUs found, keeping within the peer's own `CUDA_VISIBLE_DEVICES`."""
     named = dict(declared)
     count, size = named.pop(_GPU, None), named.pop(_GPU_MEMORY, 0)
-    sizes = {str(index): gpu.memory for index, gpu in enumerate(found)}
-    entries = list(sizes if count is None else map(str, range(count)))
+    offered: list[str] = []
+    sizes: dict[str, int] = {}
+    for index, gpu in enumerate(found):
+        offered += dict(gpu.instances) or [str(index)]
+        whole = gpu.instances[0][1] if gpu.instances else gpu.memory  # CUDA then uses the first instance
+        sizes |= {str(index): whole, gpu.uuid: whole, **dict(gpu.instances)}
+    entries = offered if count is None else [*offered, *map(str, range(len(offered), count))][:count]
     if (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is not None:
-        entries = [each for each in map(str.strip, visible.split(",")) if re.match(r"\d|GPU-|MIG-", each)][:count]
-    smallest = min(sizes.values(), default=0)
-    return ResourceSupply({entry: size or sizes.get(entry, smallest) for entry in entries}, named)
+        entries = [entry for entry in map(str.strip, visible.split(",")) if re.match(r"\d|GPU-|MIG-", entry)][:count]
+    return ResourceSupply({entry: size or _gpu_bytes(entry, sizes) for entry in entries}, named)
+
+
+def _gpu_bytes(entry: str, sizes: Mapping[str, int]) -> int:
+    """CUDA accepts the start of a UUID. An entry that the driver does not list may be the smallest GPU."""
+    if entry in sizes:
+        return sizes[entry]
+    matches = [size for name, size in sizes.items() if not entry.isdecimal() and name.startswith(entry)]
+    if entry.startswith("MIG-"):  # never a whole card
+        return min(matches or [size for name, size in sizes.items() if name.startswith("MIG-")], default=0)
+    return min(matches or sizes.values(), default=0)

@@ -15,6 +15,7 @@ from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.nvml import Gpu, Gpus, probe_gpus
 from meshwit.bench.requirements import is_name, parse_requirement
+from meshwit.bench.resources import device_supply
 from meshwit.system import SYSTEM
 from meshwit.system.linux import Linux
 from meshwit.system.macos import MacOS
@@ -239,3 +240,31 @@ def test_without_a_driver_nothing_is_imported(monkeypatch):
     monkeypatch.setattr(ctypes, "CDLL", absent)
     monkeypatch.setattr(nvml, "pynvml", None)
     assert probe_gpus() == Gpus()
+
+
+@pytest.mark.parametrize(
+    ("visible", "offered"),
+    [
+        (None, {"0": 2, "1": 24, "MIG-c1": 10, "MIG-c2": 40}),
+        ("GPU-b7", {"GPU-b7": 24}),
+        ("GPU-b,0", {"GPU-b": 24, "0": 2}),
+        ("MIG-c2", {"MIG-c2": 40}),
+        ("MIG-GPU-c0/1/0", {"MIG-GPU-c0/1/0": 10}),
+    ],
+)
+def test_a_uuid_offers_the_memory_of_its_card_or_instance(driver, monkeypatch, visible, offered):
+    parts = {0: ("", 10, "MIG-c1"), 3: ("", 40, "MIG-c2")}
+    fake = driver(("small", 2, "GPU-a4", {}), ("large", 24, "GPU-b7", {}), ("divided", 80, "GPU-c0", parts))
+
+    def find_instance(handle, index):
+        if index not in handle[3]:
+            raise NVMLError
+        return handle[3][index]
+
+    fake.nvmlDeviceGetUUID = lambda handle: handle[2].encode()
+    fake.nvmlDeviceGetMaxMigDeviceCount = lambda handle: 7
+    fake.nvmlDeviceGetMigDeviceHandleByIndex = find_instance
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    if visible:
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    assert device_supply({}, probe_gpus().found).gpus == offered
