@@ -1,10 +1,12 @@
 """Restart `meshwit up` on failure, for systems that do not do so themselves.
 
-python -m meshwit.cli.restarted [options of `meshwit up`]
+python -m meshwit.cli.restarted [NAME=VALUE ...] [options of `meshwit up`]
 """
 
 from __future__ import annotations
 
+import itertools
+import os
 import subprocess
 import sys
 import time
@@ -23,4 +25,6 @@ def run_restarted(command: Sequence[str], pause_s: float = RESTART_AFTER_S) -> i
 
 
 if __name__ == "__main__":
-    sys.exit(run_restarted([sys.executable, "-m", "meshwit", "up", *sys.argv[1:]]))
+    assignments = list(itertools.takewhile(lambda word: "=" in word and word[0] != "-", sys.argv[1:]))
+    os.environ.update(assignment.partition("=")[::2] for assignment in assignments)
+    sys.exit(run_restarted([sys.executable, "-m", "meshwit", "up", *sys.argv[1 + len(assignments) :]]))

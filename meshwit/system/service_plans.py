@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import plistlib
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import PurePath, PurePosixPath, PureWindowsPath
 from typing import Final, Literal, NamedTuple
 from xml.sax.saxutils import escape
@@ -20,6 +20,13 @@ LABEL: Final = "meshwit.peer"
 RESTART_AFTER_S: Final = 5
 USAGE_CODE: Final = 2
 """Exit code for wrong options; a restart would not help."""
+_CONFIGURES_PEER: Final = re.compile(
+    r"(?i)PATH|(DY)?LD_LIBRARY_PATH|PYTHON(PATH|HOME)|LANG|LC_\w+|TZ|XDG_(CONFIG|CACHE|DATA)_HOME|"
+    r"MESHWIT_(BLENDER|FFMPEG|CLUSTER_PYTHON|INTERFACES|MULTICAST|ONE_DEVICE|MACHINE|SANDBOX\w*|SCRATCH)|"
+    r"MESHWIT_STAY_AWAKE|"
+    r"(CUDA|HIP|ROCR)_VISIBLE_DEVICES|CUDA_(DEVICE_ORDER|HOME|PATH)|\w+_NUM_THREADS|JAVA_HOME|CONDA_PREFIX|HF_HOME|"
+    r"(UV|PIP)_\w+|(HTTPS?|ALL|NO)_PROXY|SSL_CERT_(FILE|DIR)|REQUESTS_CA_BUNDLE"
+)
 
 
 class Account(NamedTuple):
@@ -31,6 +38,7 @@ class Account(NamedTuple):
         user: with the domain on Windows: `DEN\\\\anna`.
         config: `XDG_CONFIG_HOME`, if it is set.
         screen: the user is logged in at a screen; only on macOS.
+        variables: the names and values that the peer starts with.
     """
 
     home: str
@@ -38,6 +46,7 @@ class Account(NamedTuple):
     user: str = ""
     config: str = ""
     screen: bool = True
+    variables: tuple[tuple[str, str], ...] = ()
 
 
 class ServicePlan(NamedTuple):
@@ -70,6 +79,12 @@ class ServicePlan(NamedTuple):
     patience_s: float = 0.0
 
 
+def peer_variables(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """The variables that decide what a peer finds and offers. A service gets none of them from a login shell."""
+    kept = {name: value for name, value in environment.items() if _CONFIGURES_PEER.fullmatch(name)}
+    return tuple((name, value) for name, value in sorted(kept.items()) if value.isprintable())
+
+
 def plan(system: System, command: Sequence[str], account: Account) -> ServicePlan:
     """The plan for one system.
 
@@ -96,7 +111,7 @@ def _systemd(command: Sequence[str], account: Account) -> ServicePlan:
     systemctl = ("systemctl", "--user")
     return ServicePlan(
         path=folder / unit,
-        content=systemd_unit([*command, "--plain"]).encode(),
+        content=systemd_unit([*command, "--plain"], account.variables).encode(),
         prepare=(),
         install=((*systemctl, "daemon-reload"), (*systemctl, "enable", unit), (*systemctl, "restart", unit)),
         status=(*systemctl, "status", "--no-pager", unit),
@@ -108,18 +123,20 @@ def _systemd(command: Sequence[str], account: Account) -> ServicePlan:
     )
 
 
-def systemd_unit(command: Sequence[str]) -> str:
+def systemd_unit(command: Sequence[str], variables: Sequence[tuple[str, str]] = ()) -> str:
     """A unit file (systemd.service(5)). Its output goes to the journal: `journalctl --user -u meshwit`.
 
     A task that runs out of memory is killed without stopping the peer (`OOMPolicy`), which reports it.
     """
+    assignments = (systemd_quoted(f"{name}={value}").replace("$$", "$") for name, value in variables)  # `$` is plain
+    environment = "".join(f"Environment={assignment}\n" for assignment in assignments)
     return f"""\
 [Unit]
 Description=meshwit: this device in its mesh
 
 [Service]
 ExecStart={" ".join(systemd_quoted(word) for word in command)}
-Restart=on-failure
+{environment}Restart=on-failure
 RestartSec={RESTART_AFTER_S}
 RestartPreventExitStatus={USAGE_CODE}
 KillMode=mixed
@@ -151,7 +168,7 @@ def _launchd(command: Sequence[str], account: Account) -> ServicePlan:
     domain = f"{'gui' if account.screen else 'user'}/{account.uid}"
     return ServicePlan(
         path=path,
-        content=launchd_agent([*command, "--log"], screen=account.screen),
+        content=launchd_agent([*command, "--log"], screen=account.screen, variables=account.variables),
         prepare=(("launchctl", "bootout", f"{domain}/{LABEL}"),),
         install=(
             ("launchctl", "enable", f"{domain}/{LABEL}"),
@@ -165,7 +182,7 @@ def _launchd(command: Sequence[str], account: Account) -> ServicePlan:
     )
 
 
-def launchd_agent(command: Sequence[str], *, screen: bool = True) -> bytes:
+def launchd_agent(command: Sequence[str], *, screen: bool = True, variables: Sequence[tuple[str, str]] = ()) -> bytes:
     """A property list (launchd.plist(5)). Without a graphical login, the service runs in the background session."""
     session = {} if screen else {"LimitLoadToSessionType": "Background"}
     return plistlib.dumps(
@@ -173,6 +190,7 @@ def launchd_agent(command: Sequence[str], *, screen: bool = True) -> bytes:
         | {
             "Label": LABEL,
             "ProgramArguments": list(command),
+            "EnvironmentVariables": dict(variables),
             "RunAtLoad": True,
             "KeepAlive": {"SuccessfulExit": False},
             "ThrottleInterval": RESTART_AFTER_S,
@@ -192,7 +210,8 @@ def _task(command: Sequence[str], account: Account) -> ServicePlan:
     if python.name.lower() == "python.exe":
         python = python.with_name("pythonw.exe")  # opens no window
     # The Task Scheduler restarts only a task that could not start, so another process restarts the peer.
-    quiet = [str(python), "-m", "meshwit.cli.restarted", *command[4:], "--log"]
+    assignments = [f"{name}={value}" for name, value in account.variables]
+    quiet = [str(python), "-m", "meshwit.cli.restarted", *assignments, *command[4:], "--log"]
     return ServicePlan(
         path=path,
         content=task_xml(quiet, account.user).encode("utf-16"),

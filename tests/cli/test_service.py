@@ -21,7 +21,7 @@ from meshwit.cli.restarted import run_restarted
 from meshwit.client.device import login_service
 from meshwit.client.errors import CommandError
 from meshwit.system.macos import MacOS
-from meshwit.system.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
+from meshwit.system.service_plans import Account, peer_variables, plan, systemd_quoted, systemd_unit, windows_quoted
 from meshwit.system.windows import Windows
 
 COMMAND = ["/opt/my python/bin/python", "-m", "meshwit", "up", "--slots", "4", "--property", "site=50% $HOME"]
@@ -263,3 +263,19 @@ def test_the_status_is_that_of_the_peer_on_macos_and_windows(system, capsys, pla
 
     told = json.loads(capsys.readouterr().out)
     assert (told["installed"], told["running"], code) == (True, running, 0 if running else 1)
+
+
+def test_a_service_keeps_the_variables_that_configure_a_peer(monkeypatch):
+    wanted = {"PATH": "/opt/homebrew/bin:/a b/$x/5%", "CUDA_VISIBLE_DEVICES": "", "UV_INDEX_URL": "http://i/?a=1&b"}
+    shell = wanted | {"AWS_SECRET_ACCESS_KEY": "secret", "MESHWIT_INVITE": "token", "SSH_AUTH_SOCK": "/tmp/s"}
+    account = ACCOUNT._replace(variables=peer_variables(shell))
+    assert plistlib.loads(plan("macos", COMMAND, account).content)["EnvironmentVariables"] == wanted
+    unit = plan("linux", COMMAND, account).content.decode()
+    assert re.findall("Environment=(.*)", unit) == [
+        "CUDA_VISIBLE_DEVICES=",
+        '"PATH=/opt/homebrew/bin:/a b/$x/5%%"',
+        '"UV_INDEX_URL=http://i/?a=1&b"',
+    ]
+    assert "restarted CUDA_VISIBLE_DEVICES= " in plan("windows", WINDOWS, account).content.decode("utf-16")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-chosen")
+    assert "GPU-chosen" in login_service.plan_service([]).content.replace(b"\0", b"").decode("latin-1")

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.system import SYSTEM
-from meshwit.system.service_plans import Account, ServicePlan, System, plan
+from meshwit.system.service_plans import Account, ServicePlan, System, peer_variables, plan
 from meshwit.system.shared_files import remove_file
 
 COMMAND_TIMEOUT_S: Final = 60
@@ -63,7 +63,8 @@ def plan_service(options: Sequence[str]) -> ServicePlan:
     system = _SYSTEMS.get(SYSTEM.name)
     if system is None:
         raise CommandError(f"there is no service for {SYSTEM.title}", "start it yourself: meshwit up --log")
-    return plan(system, [sys.executable, "-m", "meshwit", "up", *options], _account())
+    account = _account()._replace(variables=peer_variables(os.environ))
+    return plan(system, [sys.executable, "-m", "meshwit", "up", *options], account)
 
 
 def _account() -> Account:
@@ -80,6 +81,8 @@ def _write(made: ServicePlan) -> None:
     path = Path(made.path)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch(0o600)
+        path.chmod(0o600)  # the address of an index or proxy may contain a password
         path.write_bytes(made.content)
     except OSError as error:
         raise CommandError(f"cannot write {path}: {error.strerror or error}", code=ExitCode.FAILED) from None
