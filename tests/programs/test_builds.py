@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import platform
 import shutil
 import subprocess
 import sys
@@ -9,6 +11,10 @@ import sys
 import pytest
 
 from meshwit.client.builds.compiler_arguments import UnusualCommandError, parse_compilation
+from meshwit.client.builds.remote_compilation import OBJECT, compile_request
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.programs.execution import execute
+from meshwit.programs.run_host import RunHost
 from tests.mesh.devices import wait_for
 
 SOURCES = {
@@ -79,3 +85,33 @@ def test_the_launcher_imports_next_to_nothing():
 def test_unusual_commands_stay_here(words):
     with pytest.raises(UnusualCommandError):
         parse_compilation(["gcc", "-c", *words.split()])
+
+
+TEXT = "#define S(x) #x\n"
+PRAGMAS = {
+    "target.c": '#pragma GCC target("avx2")\n#ifdef __AVX2__\nint a = 1;\n#else\nint a = 2;\n#endif\n',
+    "fast.c": '#pragma GCC optimize("fast-math")\n#ifdef __FAST_MATH__\nint a = 1;\n#else\nint a = 2;\n#endif\n',
+    "string.c": TEXT + "char *s = S(a /* b */ c);\n" + SOURCES["omp.c"],
+    "line.c": TEXT + "char *s = S(a // b\n c);\n" + SOURCES["pop.c"],
+    "directive.c": "/* a */ #define B 2\nint b = B;\n" + SOURCES["omp.c"],
+    "indented.c": "void g(void);\nvoid f(int a) {\n  if (a)\n    g();\n    g();\n}\n",
+    "intrinsics.c": "#include <immintrin.h>\n/* remote */ __m128 f(__m128 a) { return _mm_add_ps(a, a); }\n",
+    "comment.c": "#include <stdio.h>\n/* remote */\n" + SOURCES["omp.c"],
+}
+
+
+@pytest.mark.sample(4)
+@pytest.mark.skipif(not shutil.which("gcc") or platform.machine() != "x86_64", reason="needs gcc for x64")
+@pytest.mark.parametrize("name", PRAGMAS)
+def test_what_preprocessing_would_change_is_compiled_here(alone, tmp_path, name):
+    (alone.folder / name).write_text(PRAGMAS[name])
+    line = f"gcc -O2 -Wall -Werror -fopenmp -DN=4 -c {name} -o a.o"
+    local, store = alone(line, None), BlobStore(tmp_path / "blobs")
+    try:
+        request, _ = compile_request("gcc", parse_compilation(line.split()), str(alone.folder), os.environ, store)
+    except UnusualCommandError:
+        assert "remote" not in PRAGMAS[name]
+        return
+    reply, _ = execute(request, RunHost("here", store, tmp_path, True, {}))
+    assert reply.exit_code == local.returncode == 0
+    assert reply.changes[OBJECT].content == (alone.folder / "a.o").read_bytes()

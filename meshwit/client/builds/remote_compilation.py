@@ -1,7 +1,7 @@
 """Preprocesses a source file here, and describes the run that compiles it on any device with the same compiler.
 
 Only includes and conditions are resolved here. Macros and comments remain, so warnings and columns are those of a
-local compilation.
+local compilation, except gcc's `-Wmisleading-indentation`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,12 @@ OBJECT: Final = b"meshwit-object.o"
 _FORWARDED: Final = re.compile(r"LANG|LC_\w+|TZ|SOURCE_DATE_EPOCH|GCC_COLORS|\w+_DEPLOYMENT_TARGET")
 _CHANGES_COMPILER: Final = ("GCC_EXEC_PREFIX", "COMPILER_PATH", "CCC_OVERRIDE_OPTIONS", "DEPENDENCIES_OUTPUT")
 _READS_FILES: Final = (b".incbin", b"__TIMESTAMP__", b"__BASE_FILE__", b"__INCLUDE_LEVEL__")
+_PRAGMA: Final = re.compile(
+    rb'(pop_macro)|[pP]ragma[\s("]+(?:GCC\s+(?=target|optimize|poison))?(omp|acc|message|redefine_extname|poison|target|optimize)'
+)
+"""With `-fdirectives-only`, gcc loses what `pop_macro` restores, and the pragmas that expand or define macros."""
+_CHANGES_MACROS: Final = frozenset({b"target", b"optimize"})
+"""In C, these define macros such as `__AVX2__` only when gcc also compiles."""
 _probing: Final = threading.Lock()
 
 
@@ -43,17 +49,30 @@ def compile_request(
     with _probing:
         identity = probe_output(probe, environment.get("PATH")) if found else b""
 
+    source_words = "-x", job.language, job.source
+
+    def run(*options: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        return subprocess.run([compiler, *options], cwd=folder, env=environment, input=given, capture_output=True)
+
     def preprocess(*options: str) -> subprocess.CompletedProcess[bytes]:
-        command = [compiler, *job.preprocessor, "-E", *options, "-x", job.language, job.source]
-        return subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True)
+        return run(*job.preprocessor, "-E", *options, *source_words)
 
     if b"clang" in identity:
         done = preprocess("-frewrite-includes", "-w")
         mode = [f"-fdebug-compilation-dir={folder}", "-nostdinc", "-Wno-unknown-warning-option", "-Wno-gnu-line-marker"]
     elif b"Free Software Foundation" in identity:
         done, mode = preprocess("-fdirectives-only"), ["-fpreprocessed", "-fdirectives-only"]
-        if done.returncode or _needs_full_preprocessing(done.stdout, folder):
+        pragmas = _pragmas(done.stdout, folder)
+        if done.returncode or pragmas:
             done, mode = preprocess("-C"), ["-fpreprocessed"]
+            pragmas |= _pragmas(done.stdout, folder)
+            if pragmas & _CHANGES_MACROS:
+                raise UnusualCommandError("#pragma GCC target or optimize")
+            without_comments = run(*job.compiler, *mode, "-E", "-P", "-x", job.language, "-", given=done.stdout).stdout
+            if b"".join(without_comments.split()) != b"".join(preprocess("-P").stdout.split()):
+                raise UnusualCommandError("comments that change the source")  # in an argument of `#x`, or before `#`
+        if _rejects_indentation(job.compiler) and run(*job.preprocessor, "-fsyntax-only", *source_words).returncode:
+            raise UnusualCommandError("errors in the source")
     else:
         raise UnusualCommandError("neither gcc nor clang")
     if done.returncode:
@@ -76,16 +95,24 @@ def compile_request(
     return pack(request, [content], store), done.stderr
 
 
-def _needs_full_preprocessing(text: bytes, folder: str) -> bool:
-    """With `-fdirectives-only`, gcc loses what `pop_macro` restores, and the pragmas that expand macros."""
+def _rejects_indentation(options: Sequence[str]) -> bool:
+    """Whether misleading indentation may be an error. gcc does not look for it in preprocessed code."""
+    is_enabled = "-Werror" in options and not {"-Wall", "-Wmisleading-indentation"}.isdisjoint(options)
+    return is_enabled or not {"-Werror=all", "-Werror=misleading-indentation"}.isdisjoint(options)
+
+
+def _pragmas(text: bytes, folder: str) -> set[bytes]:
+    """The matches of `_PRAGMA` in the files of a preprocessed text."""
+    names = set(re.findall(rb'\n# 1 "([^<].*[^/])"', text))
+    files = [os.path.join(os.fsencode(folder), name) for name in names]
     try:
-        files = [os.path.join(os.fsencode(folder), each) for each in set(re.findall(rb'\n# 1 "([^<].*[^/])"', text))]
-        return any(_has_such_pragma(each, os.stat(each).st_mtime_ns) for each in files)
+        return {pragma for file in files for pragma in _pragmas_of_file(file, os.stat(file).st_mtime_ns)}
     except OSError:
-        return True
+        raise UnusualCommandError("a source file that cannot be read again") from None
 
 
 @lru_cache(20_000)
-def _has_such_pragma(file: bytes, _version: int) -> bool:
-    text = Path(os.fsdecode(file)).read_bytes()
-    return re.search(rb"pop_macro|pragma\s+(omp|acc|message|redefine_extname|GCC\s+poison)", text) is not None
+def _pragmas_of_file(file: bytes, _version: int) -> frozenset[bytes]:
+    found = frozenset(map(b"".join, _PRAGMA.findall(Path(os.fsdecode(file)).read_bytes())))
+    is_of_compiler = re.search(rb"/gcc/.+/include/[^/]+$", file)  # its intrinsics restore the target at their end
+    return found - _CHANGES_MACROS if is_of_compiler else found
