@@ -90,6 +90,10 @@ def test_the_mesh_and_the_owner_come_first(in_lab, monkeypatch):
         await gives_way()
         idle_s[0] = 9999.0
         await start()
+        idle_s[0] = None
+        await gives_way()
+        idle_s[0] = 9999.0
+        await start()
         await lend(lender, hours=f"{datetime.date.today() + datetime.timedelta(3):%a}")
         await gives_way()
         await lab.until(lambda: contacts(borrower.device).lenders[borrower.lender][1].slots == 0, "the offer is empty")

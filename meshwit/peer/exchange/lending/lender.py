@@ -77,7 +77,7 @@ class Lender:
         self._offered: tuple[LendingOffer | None, bool] = None, False
         self._budgets = RelayBudget(0), RelayBudget(0)
         self._needed_at = -math.inf
-        self._is_in_use = self._is_closed = False
+        self._is_in_use = self._is_use_unknown = self._is_closed = False
         self._note = ""
         self._served: set[str] = set()
         self._changed = asyncio.Event()
@@ -134,6 +134,7 @@ class Lender:
     async def _probe(self, terms: LendingTerms) -> None:
         self._software = self._software or await asyncio.to_thread(self._find_software)
         idle_s = await asyncio.to_thread(SYSTEM.input_idle_s) if terms.when == "idle" else None
+        self._is_use_unknown = idle_s is None and terms.when == "idle"
         self._is_in_use = idle_s is not None and idle_s < work_permission.IDLE_AFTER_S
 
     def _apply(self) -> None:
@@ -183,6 +184,7 @@ class Lender:
             "paused outside its hours": datetime.now() not in WorkingHours(terms.hours),
             "paused while it rests": grants.resting,
             "paused while it is in use": self._is_in_use,
+            "paused because it does not report its use; `--when always` lets it lend": self._is_use_unknown,
             "paused for the mesh's own work": self._loop.time() - self._needed_at < QUIET_S,
         }
         return next((reason for reason, holds in reasons.items() if holds), "")
