@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import atexit
 import faulthandler
 import gc
 import os
+import shutil
 import signal
 import sys
+import tempfile
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,6 +93,8 @@ def pytest_sessionstart() -> None:
     os.environ["MESHWIT_BLENDER"] = ""  # each new device would start it once, to ask for its version
     for bus in ("SYSTEM", "SESSION"):  # busy peers would ask the desktop to stay awake
         os.environ[f"DBUS_{bus}_BUS_ADDRESS"] = f"unix:path={os.devnull}"
+    os.environ["XDG_STATE_HOME"] = state = tempfile.mkdtemp(prefix="meshwit-tests-")  # for journals of changes
+    atexit.register(shutil.rmtree, state, ignore_errors=True)
     # What is ignored stays so over exec: after `nohup`, or in the background of a script, no child would hear of it.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -128,6 +128,8 @@ SHELLS = {
     "meshwit/peer/protocol/large_outcome.py",
 }
 CORE_MODULES = (
+    "meshwit/workspace/validation.py",
+    "meshwit/workspace/repeats.py",
     "meshwit/peer/exec/pool_core.py",
     "meshwit/peer/exec/pool_deaths.py",
     "meshwit/peer/exec/pool_dispatch.py",

@@ -50,6 +50,7 @@ COMMANDS = {
     "cancel": "Cancel a job.",
     "pause": "Pause a job: no new task starts.",
     "resume": "Continue a job that is paused, interrupted, held or cancelled.",
+    "undo": "Restore the files that a job's programs replaced or deleted.",
     "explain": "Explain why a job waits, or why an item ran where it did.",
     "check": "Check scripts for errors without running them.",
     "fmt": "Format scripts in the standard layout.",

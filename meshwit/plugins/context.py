@@ -47,6 +47,7 @@ class Context:
         plain_results: the caller loads no pickles from this device.
         takes_columns: the result goes straight to a leader that decodes a `ColumnTable` as a MapCollection.
         device: the name of this device; `is_remote` if another one leads the job.
+        job: the job's id, on the device that leads it.
         variables: the environment that the caller of `meshwit each` shares with this device.
         run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
     """
@@ -78,7 +79,7 @@ class Context:
         self.start = start
         self.sent_files: dict[str, SentFile] | None = None
         self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False
-        self.device = ""
+        self.device = self.job = ""
         self.variables: dict[str, str] = {}
         self.run_request: object = None
         self.run_reply: object = None

@@ -1,4 +1,4 @@
-"""The caller's side of runs: turns a command into a request, and applies the reply to the folder."""
+"""The caller's side of runs, before they start: turns a command into a request."""
 
 from __future__ import annotations
 
@@ -6,27 +6,31 @@ import glob
 import os
 import posixpath
 import re
+import secrets
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from meshwit.blob import BlobSource
-from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.command_needs import CommandNeeds, function_variable
-from meshwit.programs.messages import Packed, RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import Packed, RunRequest, pack
+from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.system import SYSTEM
-from meshwit.workspace.changes import ChangeSet
-from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry
+from meshwit.workspace.entries import Content, ContentPacker, EntryKind, PathEntry
+from meshwit.workspace.folder_listing import Audience, FolderListing
+from meshwit.workspace.parent_folders import describe_lineage
 from meshwit.workspace.paths import shown
+from meshwit.workspace.repeats import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.snapshots import FolderSnapshot, FolderView, NotPortableError
 
-NOT_APPLIED: Final = "its changes were not applied"
 _CHANGES_OUTPUT: Final = re.compile(r"LANG|LC_\w+|TZ")
 _OF_DEVICE: Final = frozenset({"PATH", "HOME", "PWD", "HOSTNAME", "TMPDIR", "_"})
-_MISSED_SHOWN: Final = 3
+_SHARED_INLINE_BYTES: Final = 2000
+"""Larger parts that all requests share become a blob."""
 
 
 class CommandOptions(NamedTuple):
@@ -36,31 +40,35 @@ class CommandOptions(NamedTuple):
         include: further files, folders and patterns that runs see.
         variables: further variables and functions that reach other people's devices too.
         in_place: run in the folder itself.
+        allows_repeats: a run whose attempt is discarded may run again.
     """
 
     include: Sequence[str] = ()
     variables: Sequence[str] = ()
     in_place: bool = False
     timeout_s: float | None = None
+    allows_repeats: bool = True
 
 
 class PreparedRun(NamedTuple):
     """A run that is ready to be sent.
 
     Attributes:
-        seen: the folder as it will see it.
+        seen: the folder as another device will see it.
+        is_pinned: only the caller's device can run it.
         why_in_place: completes "it ...", if that was not asked for.
+        append_only, overwritten: see `Attempt`.
     """
 
     packed: Packed
     seen: Mapping[bytes, PathEntry]
+    course: RunCourse
+    values: Sequence[str]
+    is_pinned: bool
     in_place: bool
     why_in_place: str
-
-    @property
-    def sent_files(self) -> list[str]:
-        """The files whose content another device would get."""
-        return [shown(path) for path, entry in self.seen.items() if entry.kind is EntryKind.FILE]
+    append_only: frozenset[bytes]
+    overwritten: frozenset[bytes]
 
 
 class CallerFolder:
@@ -68,27 +76,60 @@ class CallerFolder:
 
     Args:
         environment: the caller's variables.
-        local: see `FolderSnapshot`.
+        audience: who may get the requests.
+        compares_all_programs: the owner's devices learn all of the caller's programs, not only those in the command.
+
+    Attributes:
+        token: identifies the job in requests.
+        secret: see `HOME_VARIABLE`.
     """
 
-    def __init__(self, folder: Path, store: BlobSource, environment: Mapping[str, str], *, local: bool = False) -> None:
-        self._folder, self._store, self._environment, self._local = folder, store, environment, local
+    def __init__(
+        self,
+        folder: Path,
+        store: BlobSource,
+        environment: Mapping[str, str],
+        audience: Audience = Audience.OTHERS,
+        *,
+        compares_all_programs: bool = False,
+    ) -> None:
+        self.folder, self.store, self.audience = folder, store, audience
+        self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
+        self.search_path = environment.get("PATH")
+        self._environment, self._compares_all_programs = environment, compares_all_programs
         self._locale = {name: value for name, value in environment.items() if _CHANGES_OUTPUT.fullmatch(name)}
         self._umask = SYSTEM.umask()
         self._lock = threading.Lock()
-        self._snapshot: FolderSnapshot | None = None
-        self._is_stale = False
-        self._taken: set[bytes] = set()
-
-    @property
-    def unlisted(self) -> int:
-        """The number of paths that are neither sent nor watched unless a command names them."""
-        return self._snapshot.unlisted if self._snapshot else 0
+        self._number = 0
+        self._snapshots: dict[Audience, tuple[int, FolderSnapshot, Content]] = {}
 
     def refresh(self) -> None:
-        """Let further runs see, and replace, what earlier ones wrote."""
-        self._is_stale = True
-        self._taken.clear()
+        """Let further runs see what earlier ones wrote."""
+        self._number += 1
+
+    def may_send(self, paths: Sequence[bytes]) -> bool:
+        """Whether paths that a run has missed may go to every device that runs the job."""
+        if self.audience is not Audience.OWNER:
+            return self.audience is Audience.HOME
+        names = list(map(os.fsdecode, paths))
+        is_inside = all(name == "." or not {"", ".", ".."} & set(name.split("/")) for name in names)
+        return is_inside and FolderListing(self.folder, self.audience).may_send_unasked(names)
+
+    def list_withheld(self) -> tuple[list[str], int]:
+        """The private and ignored entries of the folder, and the number of paths that other devices cannot notice."""
+        snapshot = self._snapshot(self.audience)[1]
+        return snapshot.survey.withheld, snapshot.unlisted
+
+    def list_sent(self, command: str, values: Sequence[str], options: CommandOptions) -> tuple[list[str], list[str]]:
+        """The files and variables that another device would get, without reading the files."""
+        needs = CommandNeeds(command, self.folder, self._environment, values)
+        try:
+            patterns = self._patterns(needs, options, ())
+            view = self._described.view(needs.paths, patterns, needs.append_only)
+        except (NotPortableError, OSError):
+            return [], []
+        files = [shown(path) for path, entry in view.entries.items() if entry.kind is EntryKind.FILE]
+        return ([], []) if options.in_place else (files, list(self._variables(needs, options)))
 
     def prepare(
         self,
@@ -97,63 +138,115 @@ class CallerFolder:
         options: CommandOptions,
         stdin: bytes = b"",
         *,
-        is_last_try: bool = True,
+        course: RunCourse = FIRST_COURSE,
+        audience: Audience | None = None,
     ) -> PreparedRun:
         """Read what a command needs. Raises ValueError or OSError."""
-        needs = CommandNeeds(command, self._folder, self._environment, values)
-        view, why = FolderView([], {}), ""
+        audience = self.audience if audience is None else audience
+        needs = CommandNeeds(command, self.folder, self._environment, values)
+        is_alone = course.place is RunPlace.IN_PLACE
+        view, patterns, fields = FolderView([], {}), [], dict[str, Any]()
+        why, number = course.cause if is_alone else "", self._number
         try:
-            view = view if options.in_place else self._view(needs, options.include)
+            if not (options.in_place or is_alone):
+                patterns = self._patterns(needs, options, course.extra)
+                if audience < Audience.HOME:
+                    sent = patterns if course.place is RunPlace.ANYWHERE else self._patterns(needs, options, ())
+                    view, fields = self._read_for_others(needs, sent, audience)
         except NotPortableError as reason:
             why = str(reason)
         except OSError as reason:
-            why = f"has files that cannot be copied ({reason})"
+            why, is_alone = f"has files that cannot be copied ({reason})", True
         in_place = options.in_place or bool(why)
+        is_pinned = in_place or audience >= Audience.HOME
+        request = RunRequest(
+            command=os.fsencode(command),
+            layers=[part for layer in view.layers for part in layer.parts],
+            files=view.files,
+            append_only=list(map(os.fsencode, needs.append_only)),
+            stdin=ContentPacker(self.store).data(stdin),
+            variables={os.fsencode(name): os.fsencode(text) for name, text in self._variables(needs, options).items()},
+            umask=self._umask,
+            folder=os.fsencode(self.folder) if is_pinned else b"",
+            in_place=in_place,
+            timeout_s=options.timeout_s,
+            programs=[needs.program] if needs.program else [],
+            rewritten=list(map(os.fsencode, needs.rewritten)),
+            job=self.token,
+            snapshot=number,
+            named=list(map(os.fsencode, needs.paths)),
+            patterns=list(map(os.fsencode, patterns)),
+            is_partial=view.is_partial,
+            alone=is_alone,
+            **fields,
+        )
+        contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
+        return PreparedRun(
+            packed=pack(request, contents, self.store),
+            seen=view.entries,
+            course=course,
+            values=values,
+            is_pinned=is_pinned,
+            in_place=in_place,
+            why_in_place=why,
+            append_only=frozenset(os.fsencode(path) for path in needs.append_only if path not in needs.paths),
+            overwritten=frozenset(os.fsencode(path) for path in needs.rewritten if path not in needs.operands),
+        )
+
+    def request_leftovers(self) -> Packed:
+        """A request for the new files of this job's interrupted runs. A peer of an earlier release does nothing."""
+        return pack(RunRequest(command=b"", job=self.token, wants_leftovers=True), (), self.store)
+
+    def _variables(self, needs: CommandNeeds, options: CommandOptions) -> dict[str, str]:
         variables = self._locale | {name: value for name, value in needs.variables.items() if name not in _OF_DEVICE}
         for name in (*options.variables, *map(function_variable, options.variables)):
             variables |= {name: self._environment[name]} if name in self._environment else {}
-        request = RunRequest(
-            os.fsencode(command), [part for each in view.layers for part in each.parts], view.files,
-            [os.fsencode(each) for each in needs.append_only], ContentPacker(self._store).data(stdin),
-            {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}, self._umask,
-            os.fsencode(self._folder) if in_place or self._local else b"", in_place, options.timeout_s, is_last_try,
-            [needs.program] if needs.program else [], rewritten=list(map(os.fsencode, needs.rewritten)),
-        )  # fmt: skip
-        return PreparedRun(pack(request, [request.stdin, *view.contents()], self._store), view.entries, in_place, why)
+        return variables
 
-    def finish(self, run: PreparedRun, packed: Any, label: str) -> tuple[RunReply, list[ActivityWarning]]:
-        """Apply a reply; call it once per run. If that fails, nothing is changed and the reply gets an error."""
-        reply, warnings = RunReply(), []
-        try:
-            reply = unpack(packed, RunReply)
-            if reply.changes:
-                with self._lock:
-                    conflicts = ChangeSet(
-                        self._folder, self._store, reply.changes, run.seen, self._taken, label
-                    ).apply()
-                warnings = [ActivityWarning("file-conflict", each) for each in conflicts]
-        except (OSError, ValueError) as reason:
-            reply = reply.failed(f"{NOT_APPLIED}: {getattr(reason, 'strerror', None) or reason}")
-        if reply.missed:
-            names = ", ".join(map(shown, sorted(reply.missed)[:_MISSED_SHOWN]))
-            more = f" and {len(reply.missed) - _MISSED_SHOWN:,} more" if len(reply.missed) > _MISSED_SHOWN else ""
-            warnings.append(ActivityWarning("file-not-sent", f"it accessed files that were not sent: {names}{more}"))
-        if reply.left_processes:
-            warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
-        changes = {path: PathEntry(each.kind) for path, each in reply.changes.items()}
-        return msgspec.structs.replace(reply, changes=changes), warnings
-
-    def _view(self, needs: CommandNeeds, include: Sequence[str]) -> FolderView:
-        patterns = [*(included_pattern(self._folder, each) for each in include), *needs.patterns]
+    def _patterns(self, needs: CommandNeeds, options: CommandOptions, extra: Iterable[bytes]) -> list[str]:
+        patterns = [*(included_pattern(self.folder, path) for path in options.include), *needs.patterns]
         if needs.outside:
-            is_inside = Path(needs.outside).is_relative_to(self._folder)
+            is_inside = Path(needs.outside).is_relative_to(self.folder)
             raise NotPortableError(f"uses {needs.outside}, {'an absolute path' if is_inside else 'outside the folder'}")
+        return patterns + [glob.escape(os.fsdecode(path)) for path in sorted(extra)]
+
+    def _read_for_others(
+        self, needs: CommandNeeds, patterns: Sequence[str], audience: Audience
+    ) -> tuple[FolderView, dict[str, Any]]:
+        _, snapshot, lineage = self._snapshot(audience)
+        is_owner = audience is Audience.OWNER
+        fields = {
+            "lineage": lineage,
+            "real_root": os.fsencode(self.folder.drive) if is_owner else None,
+            "caller_programs": (
+                self._all_programs
+                if is_owner and self._compares_all_programs
+                else os.fsencode("/".join(select_installed(needs.programs, self.search_path)))
+            ),
+        }
+        return snapshot.view(needs.paths, patterns, needs.append_only), fields
+
+    def _snapshot(self, audience: Audience) -> tuple[int, FolderSnapshot, Content]:
         with self._lock:
-            if self._snapshot is None or self._is_stale:
-                self._snapshot = FolderSnapshot(self._folder, self._store, local=self._local, earlier=self._snapshot)
-                self._is_stale = False
-            snapshot = self._snapshot
-        return snapshot.view(needs.paths, patterns, needs.append_only)
+            known, number = self._snapshots.get(audience), self._number
+            if known is None or known[0] != number:
+                snapshot = FolderSnapshot(self.folder, self.store, audience=audience, earlier=known and known[1])
+                lineage = (
+                    known[2] if known else self._share(msgspec.msgpack.encode(describe_lineage(self.folder, audience)))
+                )
+                known = self._snapshots[audience] = number, snapshot, lineage
+            return known
+
+    @cached_property
+    def _described(self) -> FolderSnapshot:
+        return FolderSnapshot(self.folder, None)
+
+    @cached_property
+    def _all_programs(self) -> Content:
+        return self._share(b"/".join(sorted(list_programs(self.search_path))))
+
+    def _share(self, data: bytes) -> Content:
+        return ContentPacker(self.store, _SHARED_INLINE_BYTES).data(data)
 
 
 def included_pattern(folder: Path, path: str) -> str:

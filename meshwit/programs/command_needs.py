@@ -46,6 +46,8 @@ class CommandNeeds:
         outside: the first path that it names outside the folder or by an absolute path, or empty.
         variables: the caller's variables and functions that it uses.
         program: its first word, unless the shell provides that itself.
+        operands: the paths that it names other than as the target of `>` or `>>`.
+        programs: all words that it runs by name.
     """
 
     def __init__(self, command: str, folder: Path, environment: Mapping[str, str], values: Sequence[str] = ()) -> None:
@@ -53,6 +55,8 @@ class CommandNeeds:
         self.patterns: dict[str, None] = {}
         self.append_only: dict[str, None] = {}
         self.rewritten: dict[str, None] = {}
+        self.operands: set[str] = set()
+        self.programs: dict[str, None] = {}
         self.outside = ""
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
@@ -80,6 +84,8 @@ class CommandNeeds:
         if name in self._environment and name not in self.variables:
             self.variables[name] = self._environment[name]
             self._read(self._environment[name])
+        if word.is_program and "/" not in word.text:
+            self.programs[word.text] = None
         if word.is_program and word.text in _PRINT_ABSOLUTE_PATHS:
             self.outside = self.outside or str(self._folder)
         if word.after == ">":
@@ -93,6 +99,7 @@ class CommandNeeds:
             for text in dict.fromkeys([word.text, word.text.partition("=")[2], *parts]):
                 for path in self._resolve(text):
                     self._add(path, is_program=word.is_program)
+                    self.operands.update(() if word.after == ">" else [path])
 
     def _add(self, path: str, *, is_program: bool) -> None:
         if path in self.paths:

@@ -1,7 +1,7 @@
 """The worker's side of a run.
 
 An exception means that the program never started, so another device may try. Once it has started, every failure is
-part of the reply, and the mesh does not repeat the run.
+part of the reply, and only the caller decides whether the run is repeated.
 """
 
 from __future__ import annotations
@@ -10,16 +10,26 @@ import contextlib
 import os
 import shutil
 import time
+from collections.abc import Callable
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from meshwit.programs.messages import Packed, RunReply, RunRequest, pack, unpack
+from meshwit.programs.home_copy import HomeCopy
+from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
+from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.process import run_process, shell_arguments
 from meshwit.programs.run_host import RunHost, check_device, run_environment
 from meshwit.workspace.copies import KeptWorkspace, Workspace
-from meshwit.workspace.entries import ContentPacker
+from meshwit.workspace.copy_changes import replace_root
+from meshwit.workspace.entries import ContentPacker, open_content
+from meshwit.workspace.journal import hold_lock, lock_path
+from meshwit.workspace.leftovers import collect_leftovers, marked_attempt
+from meshwit.workspace.parent_folders import Lineage
+from meshwit.workspace.snapshots import NotPortableError
+from meshwit.workspace.validation import Attempt, check_findings
 
 LOGGED_BYTES: Final = 2000
 """The end of each output stream that goes into the job's log."""
@@ -27,72 +37,153 @@ FULL_BYTES: Final = 64 * 1024
 """With less free space after a run, its files may be cut short."""
 SHUTDOWN_S: Final = 3.0
 """Delay after SIGTERM. If the whole device is stopping, the run then counts as lost instead of failed."""
+NESTING_VARIABLE: Final = "MESHWIT_RUN_NESTING"
+"""A run that holds a folder's lock may start a job there, whose runs need another lock."""
 _workspace: Final = KeptWorkspace()
+_home_copy: Final = HomeCopy()
+_stubs_of: Final = lru_cache(1)(ProgramStubs)
 
 
 def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, Packed]:
     """Run a request, and return the reply, also packed. Raises OSError or ValueError if it cannot start here."""
     request = unpack(packed, RunRequest)
-    environment = run_environment(request, host)
-    check_device(request, host, environment.get("PATH"))
-    with _workspace.use(host.scratch, host.store) as workspace:
-        if not request.in_place:
-            workspace.lay_out(request.layers, request.files, request.folder)
-        reply = _run(request, workspace, environment, host)
-        reply = _with_outputs(reply, request, workspace, ContentPacker(host.store), log=log)
-    contents = [reply.stdout, reply.stderr, *(each.content for each in reply.changes.values())]
+    if request.wants_leftovers:
+        reply = RunReply(changes=collect_leftovers(host.scratch, request.job, ContentPacker(host.store)))
+    else:
+        reply = _Execution(request, host, log=log).perform()
+    contents = [reply.stdout, reply.stderr, *(change.content for change in reply.changes.values())]
     return reply, pack(reply, contents, host.store)
 
 
-def _run(request: RunRequest, workspace: Workspace, environment: dict[str, str], host: RunHost) -> RunReply:
-    arguments = shell_arguments(os.fsdecode(request.command), environment.get("PATH"))
-    folder = Path(os.fsdecode(request.folder)) if request.in_place else workspace.folder
-    stdin = Path(os.devnull)
-    if not isinstance(request.stdin, bytes):
-        stdin = request.stdin.bind(host.store).path
-    elif request.stdin:
-        (stdin := workspace.private / "stdin").write_bytes(request.stdin)
-    with contextlib.ExitStack() as stack:
-        streams = [stack.enter_context(stdin.open("rb", buffering=0))]
-        streams += [stack.enter_context(open(workspace.private / name, "ab", 0)) for name in ("stdout", "stderr")]
-        stack.callback(os.umask, os.umask(request.umask & 0o077))
-        started, began = time.time(), time.monotonic()
-        ended = run_process(arguments, folder, environment, streams, request.timeout_s)
-    if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
-        time.sleep(SHUTDOWN_S)
-    reply = RunReply(
-        max(0, ended.code), max(0, -ended.code), started, time.monotonic() - began, host.name,
-        left_processes=ended.left_processes,
-    )  # fmt: skip
-    return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
+class _Execution:
+    def __init__(self, request: RunRequest, host: RunHost, *, log: bool) -> None:
+        self._request, self._host, self._logs = request, host, log
+        self._environment = run_environment(request, host)
+        self._environment.pop(HOME_VARIABLE, None)
+        self._proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
+        folder = os.fsdecode(request.folder or bytes.fromhex(folder))
+        self._home = Path(folder) if folder else None
+        self._packer = ContentPacker(host.store)
 
+    def perform(self) -> RunReply:
+        request, why_in_place = self._request, ""
+        check_device(request, self._host, self._environment.get("PATH"))
+        if not request.in_place:
+            with _workspace.use(self._host.scratch, self._host.store) as workspace:
+                if not (why_in_place := self._lay_out(workspace)):
+                    return self._run_in_copy(workspace)
+                _workspace.discard()
+        assert self._home is not None
+        with contextlib.ExitStack() as stack:
+            if request.alone or why_in_place:
+                nesting = self._environment.get(NESTING_VARIABLE, "")
+                stack.enter_context(hold_lock(lock_path(self._home, f"runs{nesting}")))
+                self._environment[NESTING_VARIABLE] = f"{nesting}+"
+            workspace = stack.enter_context(_workspace.use(self._host.scratch, self._host.store))
+            reply = msgspec.structs.replace(self._run(workspace, self._home), why_in_place=why_in_place)
+            return self._finish(reply, workspace, in_copy=False)
 
-def _with_outputs(
-    reply: RunReply, request: RunRequest, workspace: Workspace, packer: ContentPacker, *, log: bool
-) -> RunReply:
-    try:
-        if shutil.disk_usage(workspace.private).free < FULL_BYTES:
-            reply = reply.failed("the disk is full")
-        for name in ("stdout", "stderr"):
-            if size := (file := workspace.private / name).stat().st_size:
-                reply = msgspec.structs.replace(reply, **{name: packer.file(file, size)})
-                if log:
-                    _log_end(file, size)
-                file.unlink()
-        if reply.error or reply.signal or (reply.exit_code and not request.keep_failed):
+    def _lay_out(self, workspace: Workspace) -> str:
+        """Returns why the caller's device must run it in place instead."""
+        request = self._request
+        if self._home and request.job:
+            try:
+                _home_copy.lay_out(workspace, self._home, request)
+            except NotPortableError as reason:
+                return str(reason)
+            except (OSError, ValueError) as reason:
+                return f"has files that cannot be copied ({getattr(reason, 'strerror', None) or reason})"
+            return ""
+        with open_content(request.lineage, self._host.store) as encoded:
+            lineage = unpack([encoded.read()], Lineage) if request.lineage else [(b"above", []), (b"folder", [])]
+        workspace.move_below(lineage, self._home, is_validated=bool(request.job))
+        workspace.lay_out([*workspace.read_layers(request.layers), request.files], is_partial=request.is_partial)
+        return ""
+
+    def _run_in_copy(self, workspace: Workspace) -> RunReply:
+        request, stubs = self._request, _stubs_of(workspace.private)
+        if request.caller_programs and not self._host.is_home:
+            with open_content(request.caller_programs, self._host.store) as names:
+                self._environment["PATH"] = stubs.extend(self._environment.get("PATH", os.defpath), names.read())
+        with (
+            marked_attempt(workspace.private, workspace.folder, request.job),
+            workspace.watching([*request.files, *request.named]) as on_start,
+        ):
+            reply = self._run(workspace, workspace.folder, on_start)
+        return self._finish(reply, workspace, in_copy=True)
+
+    def _run(
+        self, workspace: Workspace, folder: Path, on_start: Callable[[Callable[[], None]], None] | None = None
+    ) -> RunReply:
+        request, host = self._request, self._host
+        arguments = shell_arguments(os.fsdecode(request.command), self._environment.get("PATH"))
+        stdin = Path(os.devnull)
+        if not isinstance(request.stdin, bytes):
+            stdin = request.stdin.bind(host.store).path
+        elif request.stdin:
+            (stdin := workspace.private / "stdin").write_bytes(request.stdin)
+        with contextlib.ExitStack() as stack:
+            streams = [stack.enter_context(stdin.open("rb", buffering=0))]
+            streams += [stack.enter_context(open(workspace.private / name, "ab", 0)) for name in ("stdout", "stderr")]
+            stack.callback(os.umask, os.umask(request.umask & 0o077))
+            started, began = time.time(), time.monotonic()
+            ended = run_process(arguments, folder, self._environment, streams, request.timeout_s, on_start=on_start)
+        if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
+            time.sleep(SHUTDOWN_S)
+        reply = RunReply(
+            exit_code=max(0, ended.code),
+            signal=max(0, -ended.code),
+            started=started,
+            seconds=time.monotonic() - began,
+            device=host.name,
+            left_processes=ended.left_processes,
+            timed_out=ended.timed_out,
+            proof=self._proof,
+        )
+        return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
+
+    def _finish(self, reply: RunReply, workspace: Workspace, *, in_copy: bool) -> RunReply:
+        request = self._request
+        try:
+            if shutil.disk_usage(workspace.private).free < FULL_BYTES:
+                raise OSError(f"the disk of {self._host.scratch} is full")
+            real_root = os.fsencode(self._home.drive) if self._home else request.real_root
+            for name in ("stdout", "stderr"):
+                if (file := workspace.private / name).stat().st_size:
+                    if in_copy and real_root is not None:
+                        replace_root(file, os.fsencode(workspace.root), real_root)
+                    reply = msgspec.structs.replace(reply, **{name: self._packer.file(file, file.stat().st_size)})
+                    if self._logs:
+                        _log_end(file)
+                    file.unlink()
+            is_unfinished = reply.timed_out or reply.signal
+            if in_copy and ((is_unfinished and not request.job) or (reply.exit_code and not request.keep_failed)):
+                _workspace.discard()
+            elif in_copy:
+                reply = self._add_changes(reply, workspace, real_root)
+        except (OSError, ValueError) as reason:
             _workspace.discard()
-        elif not request.in_place:
-            changes, missed = workspace.collect(packer, request.append_only, request.rewritten)
-            reply = msgspec.structs.replace(reply, changes=changes, missed=missed)
-    except (OSError, ValueError) as reason:
-        _workspace.discard()
-        message = f"its results were discarded: {getattr(reason, 'strerror', None) or reason}"
-        reply = reply.failed(reply.error or message.encode(errors="backslashreplace").decode())
-    return reply
+            message = f"its results were discarded: {getattr(reason, 'strerror', None) or reason}"
+            reply = reply.failed(reply.error or message.encode(errors="backslashreplace").decode())
+        return reply
+
+    def _add_changes(self, reply: RunReply, workspace: Workspace, real_root: bytes | None) -> RunReply:
+        request = self._request
+        changes, missed, findings = workspace.collect(
+            self._packer, set(request.append_only), set(request.rewritten), real_root=real_root
+        )
+        findings = msgspec.structs.replace(
+            findings,
+            programs=_stubs_of(workspace.private).take_started(),
+            is_approximate=findings.is_approximate or bool(self._home and _home_copy.differs_in_case),
+        )
+        if not request.job and (discard := check_findings(Attempt(changes, {}, findings, missed))):
+            raise ValueError(f"it {discard.detail}")
+        return msgspec.structs.replace(reply, changes=changes, missed=missed, findings=findings)
 
 
-def _log_end(file: Path, size: int) -> None:
+def _log_end(file: Path) -> None:
     with file.open("rb") as output:
-        output.seek(max(0, size - LOGGED_BYTES))
+        output.seek(max(0, file.stat().st_size - LOGGED_BYTES))
         if b"\0" not in (end := output.read(LOGGED_BYTES)):
             print(end.decode(errors="replace").removesuffix("\n"))

@@ -6,14 +6,16 @@ Paths and commands are bytes, since file names need not be valid Unicode. Paths 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
 from meshwit.blob import Blob, BlobSource
-from meshwit.workspace.entries import Content, Entries, StoredContent
+from meshwit.workspace.entries import Content, Entries, Findings, StoredContent
 
 T = TypeVar("T")
+HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
+"""A secret and the caller's folder in hexadecimal, joined by `:`. Like all such variables, it stays on the device."""
 Packed: TypeAlias = tuple[bytes, list[Blob]]
 """An encoded message, and the blobs that the mesh must deliver with it."""
 
@@ -28,10 +30,20 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         variables: set on every device, whoever owns it.
         folder: the caller's folder, if the run needs it and so cannot run on another device.
         in_place: run in `folder` itself.
-        keep_failed: return the changes of a run whose exit code is not 0; false if it would be retried.
+        keep_failed: return the changes of a run whose exit code is not 0.
         programs: must be installed on other devices.
         probe: a command, and the output that it must have on this device.
         rewritten: the targets of `>`.
+        job: identifies the job to its workers. Without it, the caller does not validate the reply, and gets an error
+            for an attempt that must not be applied.
+        snapshot: counts how often the caller has listed its folder.
+        named, patterns: what the command names. The caller's device makes its own, complete copy from these.
+        is_partial: of the folder itself; see `PathEntry`.
+        lineage: the encoded `Lineage` of the folder.
+        real_root: what the root of the lineage is called on the caller's device; None if its names are made up.
+        caller_programs: programs that the caller has, separated by `/`.
+        alone: with `in_place`, wait for other such runs in the folder.
+        wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
     """
 
     command: bytes
@@ -48,6 +60,16 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     programs: list[str] = []
     probe: tuple[str, bytes] | None = None
     rewritten: list[bytes] = []
+    job: str = ""
+    snapshot: int = 0
+    named: list[bytes] = []
+    patterns: list[bytes] = []
+    is_partial: bool = False
+    lineage: Content = b""
+    real_root: bytes | None = None
+    caller_programs: Content = b""
+    alone: bool = False
+    wants_leftovers: bool = False
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -58,6 +80,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         error: why it has no result of its own, such as a timeout.
         missed: omitted paths that it tried to use.
         left_processes: processes outlived it, and were killed.
+        proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device.
+        why_in_place: completes "it ...", if the caller's device could not copy the folder.
     """
 
     exit_code: int = 0
@@ -71,6 +95,10 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     error: str = ""
     missed: list[bytes] = []
     left_processes: bool = False
+    timed_out: bool = False
+    findings: Findings = Findings()
+    proof: str = ""
+    why_in_place: str = ""
 
     @property
     def status(self) -> int:

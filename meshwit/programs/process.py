@@ -9,8 +9,8 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -50,7 +50,7 @@ def shell_arguments(command: str, search_path: str | None) -> list[str]:
 
 def run_process(
     arguments: Sequence[str], folder: Path, environment: Mapping[str, str], streams: Sequence[IO[bytes]],
-    timeout_s: float | None,
+    timeout_s: float | None, on_start: Callable[[Callable[[], None]], None] | None = None,
 ) -> ProcessEnd:  # fmt: skip
     """Run a process with these standard streams until it ends. Raises OSError if it cannot start."""
     timed_out = threading.Event()
@@ -69,6 +69,8 @@ def run_process(
             SYSTEM.die_when_closed(lifeline[0], process.pid)
         else:
             stack.enter_context(SYSTEM.guard_group(process.pid))
+        if on_start:  # it gets the way to kill the process at once
+            on_start(partial(_kill, process))
         if timeout_s:
             timer = threading.Timer(timeout_s, _end, (process, timed_out))
             timer.start()
@@ -92,6 +94,14 @@ def _command_in_file(arguments: Sequence[str]) -> Iterator[Sequence[str]]:
     with tempfile.TemporaryDirectory(prefix="meshwit-", ignore_cleanup_errors=True) as folder:
         (file := Path(folder, "command")).write_bytes(os.fsencode(arguments[2]))
         yield [arguments[0], file.as_posix()]
+
+
+def _kill(process: subprocess.Popen[bytes]) -> None:
+    family = SYSTEM.descendants(process.pid) if process.returncode is None else []
+    SYSTEM.end_group(process.pid, force=True)
+    for member in family:  # some may have left the group
+        with contextlib.suppress(Exception):
+            member.kill()
 
 
 def _end(process: subprocess.Popen[bytes], timed_out: threading.Event) -> None:

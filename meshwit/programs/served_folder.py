@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
-import threading
+import uuid
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -18,10 +18,11 @@ import msgspec
 from meshwit.blob import BlobSource, size_text
 from meshwit.programs.call_queries import Location
 from meshwit.programs.command_needs import CommandNeeds
-from meshwit.workspace.changes import ChangeSet
+from meshwit.workspace.destination import Destination
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.workspace.paths import below, shown
 from meshwit.workspace.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
+from meshwit.workspace.validation import Attempt, Discard
 
 SENT_BYTES_MAX: Final = 2 * 10**9
 """For one access. A call that needs more runs where the data is."""
@@ -62,7 +63,7 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     seen: Entries
     process: int
     label: str | None = None
-    """See `ChangeSet`."""
+    """For the names of conflicting files, if the task cannot be repeated. With None, a conflict is refused."""
 
 
 FolderQuery: TypeAlias = Describe | Read | Commit
@@ -90,10 +91,11 @@ def stored_contents(entries: Entries) -> list[tuple[str, int]]:
 class ServedFolder:
     """Answers queries about one folder. Thread-safe, and blocking."""
 
-    _committing = threading.Lock()
-
-    def __init__(self, folder: Path, store: BlobSource, environment: Mapping[str, str]) -> None:
+    def __init__(
+        self, folder: Path, store: BlobSource, environment: Mapping[str, str], job: str = "", title: str = ""
+    ) -> None:
         self._folder, self._store, self._environment = folder, store, environment
+        self._destination = Destination(folder, store, job or uuid.uuid4().hex[:16], title)
         self._reader: FolderSnapshot | None = None
 
     def answer(self, query: FolderQuery) -> FolderAnswer:
@@ -136,9 +138,11 @@ class ServedFolder:
         return FolderAnswer({path: found[path] for path in query.entries})
 
     def _commit(self, query: Commit) -> FolderAnswer:
-        with self._committing:
-            conflicts = ChangeSet(self._folder, self._store, query.entries, query.seen, set(), query.label).apply()
-        return FolderAnswer(conflicts=conflicts)
+        appended = {path for path, entry in query.entries.items() if entry.kind is EntryKind.APPENDED}
+        attempt = Attempt(query.entries, query.seen, keeps_conflicts=query.label is not None, append_only=appended)
+        if isinstance(outcome := self._destination.apply(attempt, query.label or ""), Discard):
+            raise NotPortableError(outcome.detail)
+        return FolderAnswer(conflicts=outcome.conflicts)
 
     def _checked(self, paths: list[bytes]) -> list[str]:
         for path in paths:

@@ -1,7 +1,7 @@
-"""A worker process's copy of a caller's folder: lays out what a run sees, and finds what the run changed.
+"""A worker process's copy of a caller's folder: lays out what a run sees, and finds out what the run did.
 
-The copy is kept between runs, so only differences are written. An omitted path is a dangling link, whose access time
-shows whether a run tried to use it.
+The copy is kept between runs, so only differences are written. Hard links to the originals would be cheaper, but a
+discarded attempt could write through them, and SQLite corrupts a database that has two names.
 """
 
 from __future__ import annotations
@@ -9,31 +9,41 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-import stat
 import tempfile
 import threading
 import time
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import cached_property
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import BinaryIO, Final
 
 import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
+from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
+from meshwit.workspace.copy_changes import ChangeFinder, CopyChanges, LaidOut, stamp_of
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
-from meshwit.workspace.folder_listing import CACHE_FOLDER
-from meshwit.workspace.paths import below, have_same_start, shown
+from meshwit.workspace.leftovers import has_recent_attempt
+from meshwit.workspace.parent_folders import Lineage, ParentFolders
+from meshwit.workspace.paths import below, remove_tree, shown
+from meshwit.workspace.placeholders import (
+    OLD_ACCESS_NS,
+    AccessRecording,
+    Placeholders,
+    make_guard,
+    probe_access_times,
+    reset_access_time,
+)
+from meshwit.workspace.snapshots import NotPortableError
 
 IDLE_S: Final = 10.0
 """An unused copy is deleted after this time."""
-CHANGES_MAX: Final = 200_000
-_CLOCK_SLACK_NS: Final = 2 * 10**9
-
-
-class _Placed(NamedTuple):
-    entry: PathEntry
-    stamp: tuple[int, ...]
+EAGER_BYTES: Final = 32_000_000
+"""On the caller's device, unnamed files up to this total are copied at once, as some programs cannot wait for one."""
+COPIED_BYTES_MAX: Final = 10**9
+"""Of unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
+_CHUNK_BYTES: Final = 1 << 20
 
 
 class Workspace:
@@ -46,46 +56,95 @@ class Workspace:
 
     def __init__(self, parent: Path, store: BlobSource, inner: Path = Path("above", "folder")) -> None:
         for other in parent.glob("workspace-*-*"):
-            if not SYSTEM.process_exists(int(other.name.split("-")[1])):
+            if not (SYSTEM.process_exists(int(other.name.split("-")[1])) or has_recent_attempt(other)):
                 remove_tree(other)
         self.private = Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
         self.folder = self.private / inner
         self.folder.mkdir(parents=True)
         self._store = store
-        self._placed: dict[bytes, _Placed] = {}
+        self._placed: dict[bytes, LaidOut] = {}
         self._layers: dict[StoredContent, Entries] = {}
-        self._source = b""
-        self._began_ns, self._placeholders = time.time_ns(), 0
+        self._source: Path | None = None
+        self._parents: ParentFolders | None = None
+        self._lineage: Lineage | None = None
+        self._placeholders = Placeholders(self._fill)
+        self._has_leases = self._is_watching = False
+        self._watched: set[bytes] = set()
+        self._held: dict[bytes, int] = {}
+        self._guards = self._copied_bytes = 0
+        self._began_ns = time.time_ns()
 
-    def lay_out(self, layers: Sequence[StoredContent], files: Entries, source: bytes = b"") -> None:
-        """Make the copy equal to the layers and files; `source` is the original, if it is on this device.
+    @cached_property
+    def recording(self) -> AccessRecording:
+        """What this disk reveals."""
+        return probe_access_times(self.private)
+
+    @property
+    def root(self) -> Path:
+        """Corresponds to the root of the caller's disk, after `move_below`."""
+        return self.private / "root"
+
+    def move_below(self, lineage: Lineage, source: Path | None = None, *, is_validated: bool = True) -> None:
+        """Give the copy these parents.
+
+        Args:
+            source: the original, if it is on this device.
+            is_validated: the caller wants `Findings`, and understands moves.
+
+        Raises:
+            OSError, ValueError: the disk is full, or a name is invalid here.
+        """
+        if (lineage, source, is_validated) == (self._lineage, self._source, self._is_watching):
+            return
+        if (source, is_validated) != (self._source, self._is_watching):
+            self._remove(list(self._placed))
+        self.folder.rename(parked := self.private / "parked")
+        remove_tree(self.root)
+        self._parents = ParentFolders(self.root, lineage, parked, source, self.recording)
+        self.folder, self._lineage, self._source, self._is_watching = (
+            self._parents.folder,
+            lineage,
+            source,
+            is_validated,
+        )
+
+    def read_layers(self, layers: Sequence[StoredContent]) -> list[Entries]:
+        """Decode stored layers. Raises OSError and ValueError."""
+        self._layers = {
+            layer: self._layers.get(layer) or msgspec.msgpack.decode(layer.bind(self._store).read(), type=Entries)
+            for layer in layers
+        }
+        return list(self._layers.values())
+
+    def lay_out(self, layers: Iterable[Entries], *, is_partial: bool = False) -> None:
+        """Make the copy equal to the layers, of which later ones override earlier ones.
 
         Raises:
             OSError, ValueError: the disk is full, or a name is invalid here or differs from another only by case.
+            NotPortableError: the original is on this device, and is too large to copy.
         """
-        self._layers = {
-            each: self._layers.get(each) or msgspec.msgpack.decode(each.bind(self._store).read(), type=Entries)
-            for each in layers
-        }
         wanted: Entries = {}
-        for entries in (*self._layers.values(), files):
+        for entries in layers:
             wanted |= entries
-        self._remove([
-            path for path, (entry, _) in self._placed.items()
-            if source != self._source or (wanted.get(path) is not entry and wanted.get(path) != entry)
-        ])  # fmt: skip
-        self._source = source
+        outdated = [path for path, laid in self._placed.items() if not _fits(laid, wanted.get(path))]
+        self._remove(outdated)
         self._place_missing(wanted)
         self._began_ns = time.time_ns()
+        if self._is_watching:
+            self._watched = {path for path, entry in wanted.items() if entry.is_partial} | (
+                {b"."} if is_partial else set()
+            )
+            self._watched.update(_parent(path) for path, laid in self._placed.items() if _misleads(path, laid))
 
     def entries(self) -> Entries:
         """What has been laid out."""
-        return {path: each.entry for path, each in self._placed.items()}
+        return {path: laid.entry for path, laid in self._placed.items()}
 
     def outdated(self, entries: Entries) -> Entries:
         """Those entries that differ from the copy, except where the running task has changed it."""
-        absent = _Placed(PathEntry(EntryKind.ABSENT), ())
-        other = (path for path, each in entries.items() if self._placed.get(path, absent).entry.version != each.version)
+        absent = PathEntry(EntryKind.ABSENT)
+        have = {path: laid.entry if (laid := self._placed.get(path)) else absent for path in entries}
+        other = (path for path, entry in entries.items() if have[path].version != entry.version)
         return {path: entries[path] for path in other if not self._is_changed(path)}
 
     def update(self, entries: Entries) -> None:
@@ -98,174 +157,213 @@ class Workspace:
                 del self._placed[path]
         self._place_missing(entries)
 
+    @contextlib.contextmanager
+    def watching(self, named: Iterable[bytes]) -> Iterator[Callable[[Callable[[], None]], None]]:
+        """Surrounds a run; see `Placeholders.serving`. The `named` files are followed if they leave the copy."""
+        for path in self._watched:
+            with contextlib.suppress(OSError):
+                reset_access_time(folder := self.folder / os.fsdecode(path), folder.stat())
+        for path in named if SYSTEM.can_remove_open_files and not self._source else ():
+            if (laid := self._placed.get(path)) and laid.entry.kind is EntryKind.FILE and len(self._held) < 200:
+                self._held[path] = os.open(self.folder / os.fsdecode(path), os.O_RDONLY)
+        with self._placeholders.serving() as on_start:
+            yield on_start
+
+    def collect(
+        self,
+        packer: ContentPacker,
+        append_only: Container[bytes] = (),
+        rewritten: Container[bytes] = (),
+        *,
+        real_root: bytes | None = None,
+    ) -> CopyChanges:
+        """Take out what a run changed.
+
+        Args:
+            append_only, rewritten: files that are known to have been appended to, or written from their start.
+            real_root: replaces the path of `root` in text files.
+
+        Raises:
+            OSError, ValueError: the changes cannot be returned. The workspace is then unusable.
+        """
+        finder = ChangeFinder(
+            self.folder, self.private, self._placed, self._original, self._placeholders, self._began_ns
+        )
+        if self._is_watching:
+            finder.watch(self.recording, self._watched, os.fsencode(self.root), real_root, is_home=bool(self._source))
+        try:
+            result = finder.find(packer, append_only, rewritten, self._held)
+        finally:
+            while self._held:
+                os.close(self._held.popitem()[1])
+        if self._parents is None:
+            strays = set(os.listdir(self.folder.parent)) - {self.folder.name}
+            outside, is_approximate = os.fsencode(f"../{min(strays)}") if strays else b"", False
+        else:
+            outside, is_approximate = self._parents.find_use(), self._parents.is_approximate
+            self._lineage = None if outside else self._lineage
+        self._remove(finder.touched)
+        findings = msgspec.structs.replace(
+            result.findings, outside=outside or result.findings.outside, is_approximate=is_approximate
+        )
+        return result._replace(findings=findings)
+
+    def close(self) -> None:
+        """Delete the copy."""
+        self._placeholders.close()
+        while self._held:
+            os.close(self._held.popitem()[1])
+        remove_tree(self.private)
+
     def _is_changed(self, path: bytes) -> bool:
         placed = self._placed.get(path)
         try:
             status = os.lstat(self.folder / os.fsdecode(path))
         except OSError:
             return placed is not None or (b"/" in path and self._is_changed(path.rpartition(b"/")[0]))
-        return placed is None or placed.stamp != _stamp(status, placed.entry)
+        return placed is None or placed.stamp != stamp_of(status)
 
     def _place_missing(self, wanted: Entries) -> None:
-        for path in sorted(wanted.keys() - self._placed.keys()):
+        missing = sorted(wanted.keys() - self._placed.keys())
+        unsent = [wanted[path].size for path in missing if wanted[path].is_file]
+        is_eager = self._source is not None and self._copied_bytes + sum(unsent) <= EAGER_BYTES and len(unsent) < 200
+        self._has_leases = (
+            bool(unsent) and self._is_watching and not is_eager and self._placeholders.reserve(len(unsent))
+        )
+        for path in missing:
             parent = self._placed.get(path.rpartition(b"/")[0])
             if wanted[path].kind is not EntryKind.ABSENT and (
                 b"/" not in path or (parent and parent.entry.kind is EntryKind.FOLDER)
             ):
-                self._place(path, wanted[path])
+                try:
+                    self._place(path, wanted[path])
+                except FileExistsError:  # a command may name a file under another spelling than the folder lists
+                    twins = (other for other in self._placed if other.lower() == path.lower())
+                    if not any(wanted.get(other) == wanted[path] for other in twins):
+                        raise
 
-    def collect(
-        self, packer: ContentPacker, append_only: Sequence[bytes] = (), rewritten: Container[bytes] = ()
-    ) -> tuple[Entries, list[bytes]]:
-        """Take out what a run changed. Also returns the omitted paths that it tried to use.
-
-        A file that gained lines at its end counts as appended to, unless it is known to be `rewritten`.
-
-        Raises:
-            OSError, ValueError: the changes cannot be returned. The workspace is then unusable.
-        """
-        found = dict(_walk(os.fsencode(self.folder)))
-        if strays := set(os.listdir(self.folder.parent)) - {self.folder.name}:
-            raise ValueError(f"it wrote ../{min(strays)}, outside the folder: use --in-place")
-        touched = [
-            path for path, status in found.items()
-            if (placed := self._placed.get(path)) is None or placed.stamp != _stamp(status, placed.entry)
-        ]  # fmt: skip
-        touched += self._placed.keys() - found.keys()
-        written = {each.name: each for each in self.private.glob("omitted-*")} if self._placeholders else {}
-        if written:  # access times are optional
-            touched += [path for path in self._placed.keys() - touched if self._behind(path, found) in written]
-        if len(touched) > CHANGES_MAX:
-            raise ValueError(f"it changed more than {CHANGES_MAX:,} files: use --in-place")
-        changes, missed = {}, []
-        for path in touched:
-            file, before = self.folder / os.fsdecode(path), self._placed.get(path)
-            if behind := self._behind(path, found):
-                if behind not in written:
-                    missed.append(path)
-                    continue
-                written[behind].replace(file)
-                found[path] = file.lstat()
-            elif before and before.entry.kind is EntryKind.OMITTED and path not in found:
-                raise ValueError(f"it moved or deleted {shown(path)}, which was not sent: add it with --with")
-            appends, rewrites = path in append_only, path in rewritten
-            if change := self._change(path, found.get(path), packer, appends=appends, rewrites=rewrites):
-                changes[path] = change
-        self._remove(touched)
-        return changes, missed
-
-    def _behind(self, path: bytes, found: dict[bytes, os.stat_result]) -> str:
-        """The name that an intact placeholder points to; empty for other paths."""
-        placed, status = self._placed.get(path), found.get(path)
-        if placed and status and placed.entry.kind is EntryKind.OMITTED and stat.S_ISLNK(status.st_mode):
-            return (self.folder / os.fsdecode(path)).readlink().name
-        return ""
-
-    def _place(self, path: bytes, entry: PathEntry) -> None:
-        file = below(self.folder, path)
-        if entry.kind is EntryKind.FOLDER:
+    def _place(self, path: bytes, wanted: PathEntry) -> None:
+        file, entry, is_guard = below(self.folder, path), wanted, False
+        if wanted.kind is EntryKind.FOLDER:
             file.mkdir()
-            file.chmod(entry.mode | 0o700)
-        elif entry.kind is EntryKind.OMITTED:
-            if os.utime not in os.supports_follow_symlinks:
+            file.chmod(wanted.mode | 0o700)
+        elif wanted.kind is EntryKind.LINK and isinstance(wanted.content, bytes):
+            file.symlink_to(os.fsdecode(wanted.content))
+        elif wanted.kind is EntryKind.OMITTED and not (wanted.is_file and self._source):
+            is_guard = not (wanted.is_file and self._has_leases and self._placeholders.make(path, file, wanted))
+        elif wanted.content is not None and wanted.kind is not EntryKind.OMITTED:
+            with open_content(wanted.content, self._store) as original, file.open("xb") as copy:
+                shutil.copyfileobj(original, copy, _CHUNK_BYTES)
+            _set_attributes(file, wanted)
+        elif not (wanted.is_file and self._has_leases and self._placeholders.make(path, file, wanted)):
+            try:
+                entry = self._copy_original(path, file, is_named=not wanted.is_file)
+            except (FileNotFoundError, NotADirectoryError):
                 return
-            self._placeholders += 1
-            file.symlink_to(self.private / f"omitted-{self._placeholders}")
-            os.utime(file, (1, 2), follow_symlinks=False)  # `relatime` updates a time that is older than the file
-        elif entry.kind is EntryKind.LINK and isinstance(entry.content, bytes):
-            file.symlink_to(os.fsdecode(entry.content))
-        else:
-            with self._original(path, entry) as original, file.open("xb") as copy:
-                shutil.copyfileobj(original, copy, 1 << 20)
-            os.utime(file, ns=(entry.modified_ns, entry.modified_ns))
-            file.chmod(entry.mode | 0o400)
-        self._placed[path] = _Placed(entry, _stamp(file.lstat(), entry))
+            except (PermissionError, IsADirectoryError):
+                entry, is_guard = PathEntry(EntryKind.OMITTED), True
+        if is_guard:
+            self._guards += 1
+            if not make_guard(file, self.private / f"omitted-{self._guards}"):
+                if self._source:
+                    raise NotPortableError(f"works beside {shown(path)}, which cannot be copied")
+                return
+        status = file.lstat()
+        ownership = (
+            read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
+        )
+        self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard)
+
+    def _copy_original(self, path: bytes, file: Path, *, is_named: bool) -> PathEntry:
+        """Copy a file of this device as it is now, which may be newer than its listing."""
+        if self._source is None:
+            raise ValueError(f"{shown(path)} has no content")
+        with (source := below(self._source, path)).open("rb") as original:
+            status = os.fstat(original.fileno())
+            if not (status.st_size > _CHUNK_BYTES and clone_file(original.fileno(), file)):
+                self._copied_bytes += 0 if is_named else status.st_size
+                if self._copied_bytes > COPIED_BYTES_MAX:
+                    raise NotPortableError("works in a folder that is too large to copy")
+                with file.open("xb") as copy:
+                    _copy_bytes(original, copy, status.st_size, float("inf"))
+        copy_ownership(source, file)
+        entry = PathEntry(EntryKind.FILE, None, status.st_mode & 0o777, status.st_size, status.st_mtime_ns)
+        _set_attributes(file, entry)
+        return entry
+
+    def _fill(self, path: bytes, descriptor: int, deadline: float) -> bool:
+        laid = self._placed[path]
+        if self._source is None or (laid.entry.mode & 0o111 and deadline < float("inf")):
+            return False  # a program cannot start while we have it open for writing
+        try:
+            with below(self._source, path).open("rb") as original, open(descriptor, "wb", closefd=False) as copy:
+                status, before = os.fstat(original.fileno()), os.fstat(descriptor)
+                if (status.st_size, status.st_mtime_ns) != (laid.entry.size, laid.entry.modified_ns):
+                    return False
+                if not _copy_bytes(original, copy, status.st_size, deadline):
+                    return False
+            os.utime(descriptor, ns=(OLD_ACCESS_NS, before.st_mtime_ns))
+        except OSError:
+            return False
+        entry = PathEntry(EntryKind.FILE, None, laid.entry.mode, laid.entry.size, laid.entry.modified_ns)
+        stamp = stamp_of(os.fstat(descriptor)) if stamp_of(before) == laid.stamp else laid.stamp
+        self._placed[path] = laid._replace(entry=entry, stamp=stamp)
+        return True
 
     def _original(self, path: bytes, entry: PathEntry) -> BinaryIO:
         if entry.content is not None:
             return open_content(entry.content, self._store)
-        if not self._source:
-            raise ValueError(f"{shown(path)} has no content")
-        return below(Path(os.fsdecode(self._source)), path).open("rb")
-
-    def _change(
-        self, path: bytes, status: os.stat_result | None, packer: ContentPacker, *, appends: bool, rewrites: bool
-    ) -> PathEntry | None:
-        file, placed = self.folder / os.fsdecode(path), self._placed.get(path)
-        if status is None:
-            return PathEntry(EntryKind.ABSENT)
-        mode = status.st_mode & SYSTEM.permission_mask
-        if stat.S_ISDIR(status.st_mode):
-            return PathEntry(EntryKind.FOLDER, mode=mode)
-        if stat.S_ISLNK(status.st_mode):
-            return PathEntry(EntryKind.LINK, os.fsencode(os.readlink(file)))
-        if not stat.S_ISREG(status.st_mode):
-            return None
-        before = placed.entry if placed and placed.entry.kind is EntryKind.FILE else None
-        if placed and before and placed.stamp[0] == status.st_mode:
-            mode = before.mode  # this system may have fewer permissions than the caller's
-            size = placed.stamp[1]  # an original on this device may have changed before and after it was copied
-            with contextlib.suppress(FileNotFoundError), file.open("rb") as new, self._original(path, before) as old:
-                is_extended = have_same_start(new, old, size)
-                if is_extended and (status.st_size, status.st_mtime_ns) == placed.stamp[1:3]:
-                    return None
-                new.seek(max(0, size - 1))
-                ends_line = new.read(min(1, size)) in (b"\n", b"" if appends else None)
-                if is_extended and status.st_size > size and (appends or (ends_line and not rewrites)):
-                    with (rest := self.private / "appended").open("wb") as copy:
-                        shutil.copyfileobj(new, copy)
-                    return PathEntry(EntryKind.APPENDED, packer.file(rest, status.st_size - size), mode)
-        is_recent = self._began_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= time.time_ns() + _CLOCK_SLACK_NS
-        kind = EntryKind.APPENDED if appends and before is None else EntryKind.FILE
-        return PathEntry(kind, packer.file(file, status.st_size), mode, 0, 0 if is_recent else status.st_mtime_ns)
+        assert self._source is not None
+        original = below(self._source, path).open("rb")
+        if os.fstat(original.fileno()).st_size < entry.size:
+            original.close()
+            raise FileNotFoundError(shown(path))
+        return original
 
     def _remove(self, paths: Sequence[bytes]) -> None:
         """Delete paths. Parents go first, so that nothing is deleted through a folder that became a link."""
         has_folders = False
         for path in sorted(paths):
-            placed = self._placed.pop(path, None)
-            has_folders |= placed is not None and placed.entry.kind is EntryKind.FOLDER
+            laid = self._placed.pop(path, None)
+            has_folders |= laid is not None and laid.entry.kind is EntryKind.FOLDER
+            self._placeholders.release(path)
             remove_tree(self.folder / os.fsdecode(path))
         for path in sorted(self._placed) if has_folders else ():
             if b"/" in path and path.rpartition(b"/")[0] not in self._placed:
+                self._placeholders.release(path)
                 del self._placed[path]
 
 
-def _stamp(status: os.stat_result, entry: PathEntry) -> tuple[int, ...]:
-    if entry.kind is EntryKind.FOLDER:
-        return (status.st_mode,)
-    used = status.st_atime_ns if entry.kind is EntryKind.OMITTED else 0
-    return status.st_mode, status.st_size, status.st_mtime_ns, status.st_ctime_ns, used
+def _fits(laid: LaidOut, wanted: PathEntry | None) -> bool:
+    if wanted is laid.wanted or wanted == laid.wanted:
+        return True
+    if wanted is None or laid.is_guard:
+        return False
+    if wanted.kind is EntryKind.FOLDER:
+        return laid.entry.version == wanted.version
+    # On the caller's device, a copy of the file serves as its placeholder.
+    is_copied = laid.entry.kind is EntryKind.FILE and laid.entry.version[1:] == wanted.version[1:]
+    return is_copied and wanted.changed_ns == laid.wanted.changed_ns != 0
 
 
-def _walk(folder: bytes) -> Iterator[tuple[bytes, os.stat_result]]:
-    waiting, cache = [b""], os.fsencode(CACHE_FOLDER)
-    for prefix in waiting:
-        for name in os.listdir(folder + b"/" + prefix):
-            if name == cache:
-                remove_tree(Path(os.fsdecode(folder + b"/" + prefix + name)))
-                continue
-            status = os.lstat(folder + b"/" + (path := prefix + name))
-            yield path, status
-            if stat.S_ISDIR(status.st_mode):
-                waiting.append(path + b"/")
+def _misleads(path: bytes, laid: LaidOut) -> bool:
+    """A search for files skips a guard. Most also skip hidden files."""
+    return laid.is_guard and laid.entry.is_file and not path.rpartition(b"/")[2].startswith(b".")
 
 
-def remove_tree(path: Path) -> None:
-    """Delete a file or folder as far as possible, even if it is read-only. Does not follow links."""
-    with contextlib.suppress(OSError, RecursionError):
-        status = path.lstat()
-        if stat.S_ISDIR(status.st_mode) and not getattr(status, "st_reparse_tag", 0):
-            path.chmod(0o700)
-            for child in list(path.iterdir()):
-                remove_tree(child)
-            path.rmdir()
-            return
-        try:
-            path.unlink()
-        except PermissionError:
-            path.chmod(0o600)
-            path.unlink()
+def _parent(path: bytes) -> bytes:
+    return path.rpartition(b"/")[0] or b"."
+
+
+def _set_attributes(file: Path, entry: PathEntry) -> None:
+    os.utime(file, ns=(OLD_ACCESS_NS, entry.modified_ns))
+    file.chmod(entry.mode | 0o400)
+
+
+def _copy_bytes(original: BinaryIO, copy: BinaryIO, size: int, deadline: float) -> bool:
+    while size > 0 and time.monotonic() < deadline and (chunk := original.read(min(size, _CHUNK_BYTES))):
+        size -= copy.write(chunk)
+    return size <= 0
 
 
 class KeptWorkspace:
@@ -278,9 +376,10 @@ class KeptWorkspace:
 
     @contextlib.contextmanager
     def use(self, parent: Path, store: BlobSource) -> Iterator[Workspace]:
-        """The workspace for one run. An exception discards it."""
+        """The workspace for one run. An error discards it."""
         with self._lock:
             if self._workspace is None or not self._workspace.folder.exists():
+                self.discard()
                 self._workspace = Workspace(parent, store)
                 threading.Thread(target=self._expire, args=(self._workspace,), daemon=True).start()
             try:
@@ -294,7 +393,7 @@ class KeptWorkspace:
     def discard(self) -> None:
         """Delete the workspace."""
         if self._workspace is not None:
-            remove_tree(self._workspace.private)
+            self._workspace.close()
             self._workspace = None
 
     def _expire(self, workspace: Workspace) -> None:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import enum
 import io
+import os
+import stat
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final, TypeAlias
 
@@ -46,12 +48,18 @@ class EntryKind(enum.IntEnum):
     """The content was added to the end of the file."""
 
 
-class PathEntry(msgspec.Struct, frozen=True, array_like=True):
+class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     """The state of one path.
 
     Attributes:
         content: the bytes of a file or the target of a link; None for a file whose content comes another way.
         modified_ns: 0 in a result for the current time, since the clocks of devices differ.
+        is_file: an omitted path is a regular file with this mode, size and time.
+        is_partial: listing this folder of a copy does not show what the caller's folder has.
+        source: in a result, where this same file was before the run. It is the path itself if the file was modified
+            in place; with no `content`, only its mode or time changed.
+        age_ns: in a result, how long before the end of the run the file was written, so that outputs keep their order.
+        changed_ns: on the caller's device, a time that programs cannot set, for versions of equal size and time.
     """
 
     kind: EntryKind
@@ -59,14 +67,55 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True):
     mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)] = 0o755
     size: int = 0
     modified_ns: int = 0
+    is_file: bool = False
+    is_partial: bool = False
+    source: bytes = b""
+    age_ns: Annotated[int, msgspec.Meta(ge=0)] = 0
+    changed_ns: int = 0
 
     @property
-    def version(self) -> tuple[int, ...]:
+    def version(self) -> tuple[int, int, int, int]:
         """Equal if the path has not changed."""
         return self.kind, self.mode, self.size, self.modified_ns
 
 
 Entries: TypeAlias = dict[bytes, PathEntry]
+ABSENT_ENTRY: Final = PathEntry(EntryKind.ABSENT)
+
+
+class Findings(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a copy reveals about a run, besides its changes.
+
+    Attributes:
+        outside: a path above the folder that it used or changed, or a file that it moved out of the copy.
+        special: a change that entries cannot express. It completes "it ...".
+        programs: programs of the caller that it tried to start, and that this device lacks.
+        read: the files that it read, or may have; None if the disk does not record that.
+        read_back: those changed files whose last read may have followed their last write.
+        seen: the earlier state of the changed and read paths, if the caller's own device made the copy.
+        is_approximate: the copy differs from the folder in a way that can make a program fail.
+        with_copy_path: changed files that contain the path of the copy.
+    """
+
+    outside: bytes = b""
+    special: str = ""
+    programs: list[str] = []
+    read: list[bytes] | None = None
+    read_back: list[bytes] = []
+    seen: Entries = {}
+    is_approximate: bool = False
+    with_copy_path: list[bytes] = []
+
+
+def describe_status(status: os.stat_result | None) -> PathEntry:
+    """The entry, without content, for the result of `lstat`. Special files count as omitted."""
+    if status is None:
+        return ABSENT_ENTRY
+    mode = status.st_mode & 0o777
+    if stat.S_ISDIR(status.st_mode):
+        return PathEntry(EntryKind.FOLDER, mode=mode)
+    kind = {stat.S_IFREG: EntryKind.FILE, stat.S_IFLNK: EntryKind.LINK}.get(stat.S_IFMT(status.st_mode))
+    return PathEntry(EntryKind.OMITTED if kind is None else kind, None, mode, status.st_size, status.st_mtime_ns)
 
 
 class ContentPacker:

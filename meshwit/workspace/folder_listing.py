@@ -1,32 +1,46 @@
-"""Lists the caller's folder, and chooses the small files that every run sees."""
+"""Lists the caller's folder, and chooses what a copy holds of it.
+
+A copy has the small files. It stands in for the others in a way that reveals when a run needs them: a file has a
+placeholder, and a folder that is not listed has a guard. See `placeholders`.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import os
+import posixpath
 import re
 import stat
 import uuid
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from meshwit.files.encoding import decode_text
 from meshwit.lazy import lazy_module
+from meshwit.workspace.paths import CACHE_FOLDER
 
 _pathspec = lazy_module("pathspec")
 
 IGNORE_FILE: Final = ".meshwitignore"
+KEPT_FOLDER: Final = ".meshwit-undo"
+"""Holds replaced files if the folder is on another disk than the journals."""
 SMALL_FILE_BYTES: Final = 1_000_000
 SMALL_FILES_MAX: Final = 1000
-"""Every run checks these files for changes, at about 5 µs each."""
 SMALL_TOTAL_BYTES: Final = 32_000_000
-PLACEHOLDERS_MAX: Final = 1000
-FOLDERS_MAX: Final = 300
+ENTRIES_MAX: Final = 20_000
+"""Of one copy. Every run checks them for changes, at about 5 µs each."""
+DEEP_ENTRIES_MAX: Final = 3000
+"""Folders below the first level are listed only within this number of entries."""
+NAMES_FOR_OTHERS_MAX: Final = 1000
+FOLDERS_FOR_OTHERS_MAX: Final = 300
 LISTED_MAX: Final = 100_000
-CACHE_FOLDER: Final = "__pycache__"
-"""Neither sent nor returned: every Python program would change the same files."""
+UNASKED_BYTES_MAX: Final = 2 * 10**9
+"""A run that missed more than this is repeated where the data is."""
+_NOT_FOR_PROGRAMS: Final = (".DS_Store", ".directory", IGNORE_FILE)
 _STAGING_NAME: Final = re.compile(r"\.[0-9a-f]{32}\.part")
 
 Listing: TypeAlias = dict[str, os.stat_result]
@@ -37,89 +51,173 @@ def staging_name() -> str:
     return f".{uuid.uuid4().hex}.part"
 
 
-class SmallFiles(NamedTuple):
+class Audience(enum.IntEnum):
+    """Who gets a copy."""
+
+    OTHERS = 0
+    """Other people. They learn only some names of what is not sent."""
+    OWNER = 1
+    """The owner's other devices. They learn all names, sizes and times, but no private contents."""
+    HOME = 2
+    """The caller's device. Nothing is private."""
+    HOME_UNGUARDED = 3
+    """The same on a disk that does not record accesses, so that all folders must be listed."""
+
+
+@dataclass
+class FolderSurvey:
     """The part of a folder that every run sees.
 
     Attributes:
-        omitted: paths that get a placeholder, which reveals if a run tries to use them.
+        sent: folders, links and small files.
+        described: files that get a placeholder.
+        guarded: other paths, mostly folders.
+        partial: folders whose listing would mislead.
+        withheld: the private and ignored entries of the top folder, except those that no program reads.
         unlisted: the number of further paths, which runs do not see at all.
     """
 
-    sent: Listing
-    omitted: list[str]
-    unlisted: int
+    sent: Listing = field(default_factory=dict)
+    described: Listing = field(default_factory=dict)
+    guarded: list[str] = field(default_factory=list)
+    partial: set[str] = field(default_factory=set)
+    withheld: list[str] = field(default_factory=list)
+    unlisted: int = 0
 
 
 class FolderListing:
     """Lists one folder. Raises ValueError or OSError for an unreadable ignore file."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, audience: Audience = Audience.OTHERS) -> None:
+        self._folder, self._audience = folder, audience
         self.is_ignored: Callable[[str], bool] = lambda _: False
-        if (file := folder / IGNORE_FILE).exists():
+        if audience < Audience.HOME and (file := folder / IGNORE_FILE).exists():
             lines = decode_text(file.read_bytes(), "utf-8, windows-1252", IGNORE_FILE).splitlines()
             self.is_ignored = _pathspec.GitIgnoreSpec.from_lines(lines).match_file
 
     def children(self, path: str) -> Listing:
         """The entries of a folder that are not ignored. Raises OSError."""
-        found = {}
-        prefix = "" if path == "." else f"{path}/"
-        with os.scandir(self._folder / path) as entries:
-            for entry in entries:
-                name = prefix + entry.name
-                if entry.name == CACHE_FOLDER or _STAGING_NAME.fullmatch(entry.name):
-                    continue
-                if not self.is_ignored(name + "/" * entry.is_dir(follow_symlinks=False)):
-                    with contextlib.suppress(FileNotFoundError):
-                        found[name] = entry.stat(follow_symlinks=False)
-        return dict(sorted(found.items()))
+        return {name: status for name, status in self._scan(path).items() if not self._ignores(name, status)}
 
-    def tree(self, path: str) -> Iterator[tuple[str, os.stat_result]]:
-        """Everything below a folder. The private entries of `.` are left out. Raises OSError."""
+    def tree(self, path: str) -> Iterator[tuple[str, os.stat_result, bool]]:
+        """Everything below a folder, and whether it may be sent. Raises OSError."""
         waiting = [path]
         for folder in waiting:
-            for name, status in self.children(folder).items():
-                if not (path == "." and self._is_private(name, status)):
-                    yield name, status
-                    waiting += [name] if stat.S_ISDIR(status.st_mode) else []
+            for name, status in self._scan(folder).items():
+                is_ignored = self._ignores(name, status)
+                is_sent = not (is_ignored or (path == "." and self._is_private(name, status)))
+                if self._audience > Audience.OTHERS or not is_ignored:
+                    yield name, status, is_sent
+                if is_sent and stat.S_ISDIR(status.st_mode):
+                    waiting.append(name)
 
-    def small_files(self) -> SmallFiles:
-        """Choose within the limits. Files of one folder and extension go together, and the smallest groups first, so
-        that thousands of inputs do not displace a script or its settings."""
-        sent: Listing = {}
-        omitted: list[str] = []
-        groups: dict[tuple[str, str], Listing] = defaultdict(dict)
-        waiting, listed = deque([(".", self._folder.stat())]), 0
+    def may_send_unasked(self, paths: Iterable[str]) -> bool:
+        """Whether these paths, with all below them, are neither private nor too large."""
+        size = count = 0
+        try:
+            for path in paths:
+                parts = path.split("/")
+                above = ["/".join(parts[:end]) for end in range(1, len(parts) + 1) if path != "."]
+                found = [(name, os.lstat(self._folder / name), True) for name in above]
+                if os.path.isdir(self._folder / path):
+                    found += (entry for _, entry in zip(range(ENTRIES_MAX + 1), self.tree(path), strict=False))
+                if any(sent and (self._is_private(name, s) or self._ignores(name, s)) for name, s, sent in found):
+                    return False
+                size, count = size + sum(status.st_size for _, status, _ in found), count + len(found)
+        except (OSError, ValueError):
+            return False
+        return size <= UNASKED_BYTES_MAX and count <= ENTRIES_MAX
+
+    def survey(self) -> FolderSurvey:
+        """Choose within the limits. Raises OSError if the folder itself cannot be listed."""
+        survey, groups = FolderSurvey(), defaultdict[tuple[str, str, bool], Listing](dict)
+        waiting, listed = deque([(".", self._folder.stat(), False)]), 0
         while waiting:
-            folder, status = waiting.popleft()
-            children = None
-            if len(sent) < FOLDERS_MAX and listed < LISTED_MAX:
-                with contextlib.suppress(OSError):
-                    children = self.children(folder)
-            if children is None:
-                omitted.append(folder)
+            folder, status, is_private = waiting.popleft()
+            if (children := self._expand(folder, listed, len(survey.sent))) is None:
+                survey.guarded.append(folder)
+                survey.partial |= set() if is_private else {posixpath.dirname(folder) or "."}
                 continue
-            sent[folder], listed = status, listed + len(children)
+            survey.sent[folder], listed = status, listed + len(children)
             for name, status in children.items():
-                if self._is_private(name, status):
-                    omitted.append(name)
-                elif stat.S_ISDIR(status.st_mode):
-                    waiting.append((name, status))
-                elif status.st_size > SMALL_FILE_BYTES:
-                    omitted.append(name)
-                else:
-                    groups[folder, os.path.splitext(name)[1].rstrip("0123456789")][name] = status
+                is_withheld = is_private or self._ignores(name, status) or self._is_private(name, status)
+                survey.withheld += [name] if is_withheld and folder == "." and name not in _NOT_FOR_PROGRAMS else []
+                if not stat.S_ISDIR(status.st_mode):
+                    is_small = status.st_size <= SMALL_FILE_BYTES and not (
+                        is_withheld and self._audience < Audience.HOME
+                    )
+                    groups[folder, os.path.splitext(name)[1].rstrip("0123456789"), is_small][name] = status
+                elif self._audience is Audience.HOME_UNGUARDED or not is_withheld:
+                    waiting.append((name, status, False))
+                elif is_private or self._audience is Audience.OTHERS:
+                    survey.guarded.append(name)
+                    survey.partial |= {folder} if is_private else set()
+                else:  # one level is enough to notice a search as well as a lookup
+                    waiting.append((name, status, True))
+        survey.sent.pop(".", None)
+        self._choose_files(survey, groups)
+        return survey
+
+    def survey_children(self, folder: str) -> FolderSurvey:
+        """Stand-ins for the entries of a folder that `survey` did not list."""
+        survey = FolderSurvey(partial={folder})
+        try:
+            if (count := len(os.listdir(self._folder / folder))) > ENTRIES_MAX or self._audience is Audience.OTHERS:
+                survey.unlisted = count
+                return survey
+            children = self._scan(folder)
+        except OSError:
+            return survey
+        survey.described = {name: status for name, status in children.items() if stat.S_ISREG(status.st_mode)}
+        survey.guarded = [name for name in children if name not in survey.described]
+        survey.partial = survey.partial if survey.guarded else set()
+        return survey
+
+    def _expand(self, folder: str, listed: int, folders: int) -> Listing | None:
+        """The children of a folder; None if there is no room for them."""
+        list_children = self.children if self._audience is Audience.OTHERS else self._scan
+        if folder == ".":
+            return list_children(folder)
+        if self._audience is Audience.OTHERS:
+            room = LISTED_MAX - listed if folders < FOLDERS_FOR_OTHERS_MAX else -1
+        else:
+            is_deep = "/" in folder and self._audience is not Audience.HOME_UNGUARDED
+            room = (DEEP_ENTRIES_MAX if is_deep else ENTRIES_MAX) - listed
+        with contextlib.suppress(OSError):
+            if room >= 0 and len(os.listdir(self._folder / folder)) <= room:
+                return list_children(folder)
+        return None
+
+    def _choose_files(self, survey: FolderSurvey, groups: dict[tuple[str, str, bool], Listing]) -> None:
+        """Files of one folder and extension go together, and the smallest groups first, so that thousands of inputs do
+        not displace a script or its settings."""
         files, size = SMALL_FILES_MAX, SMALL_TOTAL_BYTES
-        for group in sorted(groups.values(), key=len):
-            needed = sum(each.st_size for each in group.values())
-            if len(group) <= files and needed <= size:
-                sent |= group
+        names = NAMES_FOR_OTHERS_MAX if self._audience is Audience.OTHERS else ENTRIES_MAX
+        for (folder, _, is_small), group in sorted(groups.items(), key=lambda item: len(item[1])):
+            needed = sum(status.st_size for status in group.values())
+            if is_small and len(group) <= files and needed <= size:
+                survey.sent |= group
                 files, size = files - len(group), size - needed
+            elif len(group) <= names:
+                survey.described |= group
+                names -= len(group)
             else:
-                omitted += group
-        sent.pop(".", None)
-        omitted = [each for each in omitted if each != "."]
-        return SmallFiles(sent, omitted[:PLACEHOLDERS_MAX], len(omitted[PLACEHOLDERS_MAX:]))
+                survey.unlisted += len(group)
+                survey.partial.add(folder)
+
+    def _scan(self, path: str) -> Listing:
+        found = {}
+        prefix = "" if path == "." else f"{path}/"
+        skipped = (KEPT_FOLDER,) if self._audience >= Audience.HOME else (KEPT_FOLDER, CACHE_FOLDER)
+        with os.scandir(self._folder / path) as entries:
+            for entry in entries:
+                if entry.name not in skipped and not _STAGING_NAME.fullmatch(entry.name):
+                    with contextlib.suppress(FileNotFoundError):
+                        found[prefix + entry.name] = entry.stat(follow_symlinks=False)
+        return dict(sorted(found.items()))
+
+    def _ignores(self, path: str, status: os.stat_result) -> bool:
+        return self.is_ignored(path + "/" * stat.S_ISDIR(status.st_mode))
 
     def _is_private(self, path: str, status: os.stat_result) -> bool:
         """Hidden files may hold secrets, and a virtual environment works only where it is."""

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import posixpath
 import re
+import stat
+import unicodedata
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
 _SPECIAL_ON_WINDOWS: Final = re.compile(rb'(?i)[\x00-\x1f\\<>:"|?*]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)')
 _CHUNK_BYTES: Final = 1 << 20
+CACHE_FOLDER: Final = "__pycache__"
+"""Never exchanged with other devices: every Python program would change the same files."""
 
 
 def below(folder: Path, path: bytes) -> Path:
@@ -24,6 +29,42 @@ def below(folder: Path, path: bytes) -> Path:
 def parents(path: bytes) -> Iterator[bytes]:
     """The folders above a path, outermost first."""
     return (path[: found.start()] for found in re.finditer(b"/", path))
+
+
+def is_bytecode(path: bytes) -> bool:
+    """True for Python's cache folders and their contents, of which any version will do."""
+    return CACHE_FOLDER.encode() in path.split(b"/")
+
+
+def status_of(path: Path | bytes) -> os.stat_result | None:
+    """The result of `lstat`; None if nothing has that name. Raises OSError."""
+    try:
+        return os.lstat(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+
+
+def listed_spelling(folder: Path, path: bytes) -> bytes:
+    """An existing path as its folders list it, on a disk that ignores case or Unicode normalization."""
+    parts: list[str] = []
+    for name in os.fsdecode(path).split("/"):
+        parent = folder.joinpath(*parts)
+        others = {name.swapcase(), unicodedata.normalize("NFC", name), unicodedata.normalize("NFD", name)} - {name}
+        if any(os.path.lexists(parent / other) for other in others) and name not in (listed := os.listdir(parent)):
+            name = next((other for other in listed if _fold(other) == _fold(name)), name)
+        parts.append(name)
+    return os.fsencode("/".join(parts))
+
+
+def ignores_case(folder: Path) -> bool:
+    """Whether a folder finds its entries under other spellings; False if no entry has a letter. Raises OSError."""
+    names = set(os.listdir(folder))
+    other = next((name.swapcase() for name in names if name.isascii() and name.swapcase() not in names), "")
+    return bool(other) and os.path.lexists(folder / other)
+
+
+def _fold(name: str) -> str:
+    return unicodedata.normalize("NFD", name).casefold()
 
 
 def link_destination(path: bytes, target: bytes) -> bytes | None:
@@ -45,3 +86,20 @@ def have_same_start(file: BinaryIO, other: BinaryIO, size: int) -> bool:
     while size and (chunk := other.read(min(size, _CHUNK_BYTES))) and file.read(len(chunk)) == chunk:
         size -= len(chunk)
     return not size
+
+
+def remove_tree(path: Path) -> None:
+    """Delete a file or folder as far as possible, even if it is read-only. Does not follow links."""
+    with contextlib.suppress(OSError, RecursionError):
+        status = path.lstat()
+        if stat.S_ISDIR(status.st_mode) and not getattr(status, "st_reparse_tag", 0):
+            path.chmod(0o700)
+            for child in list(path.iterdir()):
+                remove_tree(child)
+            path.rmdir()
+            return
+        try:
+            path.unlink()
+        except PermissionError:
+            path.chmod(0o600)
+            path.unlink()

@@ -26,7 +26,14 @@ from meshwit.blob import BlobSource, size_text
 from meshwit.files.received_files import SMALL_BYTES_MAX
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry, StoredContent, stored
-from meshwit.workspace.folder_listing import SMALL_FILE_BYTES, SMALL_TOTAL_BYTES, FolderListing, Listing, SmallFiles
+from meshwit.workspace.folder_listing import (
+    SMALL_FILE_BYTES,
+    SMALL_TOTAL_BYTES,
+    Audience,
+    FolderListing,
+    FolderSurvey,
+    Listing,
+)
 from meshwit.workspace.paths import link_destination, parents
 
 LAYER_FILES_MAX: Final = 20_000
@@ -45,18 +52,24 @@ class NotPortableError(Exception):
 
 
 class Layer(NamedTuple):
-    """A stored set of entries, without their contents, and the blobs of its large files."""
+    """A stored set of entries, without their contents, and the blobs of its large files.
+
+    Attributes:
+        passed: the folders that lead to its entries, without being part of it.
+    """
 
     parts: list[StoredContent]
     entries: Entries
     contents: list[StoredContent]
+    passed: Sequence[str] = ()
 
 
 class FolderView(NamedTuple):
-    """What one run sees."""
+    """What one run sees. `is_partial` is that of the top folder; see `PathEntry`."""
 
     layers: list[Layer]
     files: Entries
+    is_partial: bool = False
 
     @property
     def entries(self) -> Mapping[bytes, PathEntry]:
@@ -76,11 +89,11 @@ class FolderSnapshot:
 
     Args:
         store: None to describe files without reading them.
-        local: all runs are on this device, so they copy large files straight from the folder.
         earlier: the previous snapshot, whose blobs are reused.
 
     Attributes:
-        unlisted: see `SmallFiles`.
+        survey: what every run sees.
+        unlisted: the number of paths that a run sees only if it names them.
     """
 
     def __init__(
@@ -89,26 +102,31 @@ class FolderSnapshot:
         store: BlobSource | None,
         *,
         with_small_files: bool = True,
-        local: bool = False,
+        audience: Audience = Audience.OTHERS,
         earlier: FolderSnapshot | None = None,
     ) -> None:
-        self._folder, self._store, self._local = folder, store, local
-        self._listing = FolderListing(folder)
+        self._folder, self._store, self._audience = folder, store, audience
+        self._listing = FolderListing(folder, audience)
         self._lock = threading.RLock()
         self._blobs: dict[tuple[str, int, int], StoredContent] = earlier._blobs if earlier else {}
         self._layer = lru_cache(256)(self._read_layer)
+        self._children = lru_cache(256)(self._describe_children)
         self._names = lru_cache(256)(self._list_names)
-        small = self._listing.small_files() if with_small_files else SmallFiles({}, [], 0)
-        self.unlisted = small.unlisted
-        entries, packer = dict.fromkeys(map(os.fsencode, small.omitted), PathEntry(EntryKind.OMITTED)), self._packer()
-        if store is not None and not (local or earlier):  # every batch checks every blob, so few are faster
+        self._has_survey = with_small_files
+        self.survey = self._listing.survey() if with_small_files else FolderSurvey()
+        self.unlisted = self.survey.unlisted
+        entries, packer = self._stand_ins(self.survey), self._packer()
+        if store is not None and not earlier:  # every batch checks every blob, so few are faster
             packer = ContentPacker(store, SMALL_FILE_BYTES, SMALL_TOTAL_BYTES)
-        for path, status in small.sent.items():
+        for path, status in self.survey.sent.items():
             try:
-                entries[os.fsencode(path)] = self._entry(path, status, packer)
+                entry = self._entry(path, status, packer)
             except (OSError, NotPortableError):
-                entries[os.fsencode(path)] = PathEntry(EntryKind.OMITTED)
+                entry = PathEntry(EntryKind.OMITTED)
+            is_partial = path in self.survey.partial
+            entries[os.fsencode(path)] = msgspec.structs.replace(entry, is_partial=True) if is_partial else entry
         self._small = self._stored_layer(entries)
+        self._require_whole(".", self.survey)
 
     def view(self, paths: Iterable[str], patterns: Sequence[str], append_only: Iterable[str] = ()) -> FolderView:
         """The small files and what is named. Raises NotPortableError, and OSError if a file cannot be stored."""
@@ -118,25 +136,66 @@ class FolderSnapshot:
         for path in paths:
             for each in (path, *self._siblings(path)):
                 missing += [] if self._follow(each, named, ancestors) else [each]
+        for path in append_only:
+            is_found = self._follow(path, named if self._audience >= Audience.HOME else {}, ancestors)
+            missing += [] if is_found else [path]
         # In `cp a.txt .` and `convert a.png out/a.jpg --dir out`, the folder is a place, not an input.
         files = [path for path, status in named.items() if not stat.S_ISDIR(status.st_mode)]
         places = {posixpath.dirname(path) for path in files} | ({"."} if files else set())
         folders = [glob.escape(path) for path in named.keys() - files - places]
         with self._lock:
-            layers = [self._layer(each) for each in (*patterns, *sorted(folders))]
-        if reason := next((each for each in layers if isinstance(each, str)), ""):
-            raise NotPortableError(reason)
-        view = FolderView([self._small, *(each for each in layers if isinstance(each, Layer) and each.entries)], {})
+            found = [self._layer(each) for each in (*patterns, *sorted(folders))]
+            if reason := next((each for each in found if isinstance(each, str)), ""):
+                raise NotPortableError(reason)
+            layers = [layer for layer in found if isinstance(layer, Layer)]
+            passed = {*self._unlisted_folders(ancestors | named), *(path for layer in layers for path in layer.passed)}
+            layers[:0] = map(self._children, sorted(passed))
+        is_top_partial = "." in self.survey.partial and "." not in (*patterns, *folders)
+        view = FolderView([self._small, *(layer for layer in layers if layer.entries)], {}, is_top_partial)
         shared, packer = view.entries, self._packer()
-        for path in append_only:
-            self._follow(path, {}, ancestors)
-            if shared.get(key := os.fsencode(path), PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
+        for key in map(os.fsencode, append_only):
+            if shared.get(key, PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
                 view.files[key] = PathEntry(EntryKind.ABSENT)  # the run starts an empty file, and may append it to ours
         view.files.update({key: PathEntry(EntryKind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
         for path, status in (ancestors | named).items():
             if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):
                 view.files[key] = self._entry(path, status, packer)
         return view
+
+    def _unlisted_folders(self, listing: Listing) -> list[str]:
+        folders = (path for path, status in listing.items() if stat.S_ISDIR(status.st_mode) and path != ".")
+        return [path for path in folders if self._has_survey and path not in self.survey.sent]
+
+    def _describe_children(self, folder: str) -> Layer:
+        survey = self._listing.survey_children(folder)
+        self._require_whole(folder, survey)
+        self.unlisted += survey.unlisted
+        mode = os.lstat(self._folder / folder).st_mode & 0o777
+        itself = PathEntry(EntryKind.FOLDER, mode=mode, is_partial=bool(survey.partial))
+        return self._stored_layer(self._stand_ins(survey) | {os.fsencode(folder): itself})
+
+    def _require_whole(self, folder: str, survey: FolderSurvey) -> None:
+        is_unguarded = self._audience is Audience.HOME_UNGUARDED and survey.guarded
+        if self._audience >= Audience.HOME and (survey.unlisted or is_unguarded):
+            where = "a folder" if folder == "." else f"{folder}, a folder"
+            raise NotPortableError(f"works in {where} that has too many files to copy")
+
+    def _stand_ins(self, survey: FolderSurvey) -> Entries:
+        guards = dict.fromkeys(map(os.fsencode, survey.guarded), PathEntry(EntryKind.OMITTED))
+        return guards | {os.fsencode(path): self._stand_in(path, status) for path, status in survey.described.items()}
+
+    def _stand_in(self, path: str, status: os.stat_result) -> PathEntry:
+        if stat.S_ISLNK(status.st_mode) and self._audience >= Audience.HOME:
+            return self._entry(path, status, None)
+        if not stat.S_ISREG(status.st_mode):
+            return PathEntry(EntryKind.OMITTED)
+        if self._audience is Audience.OTHERS:
+            return PathEntry(EntryKind.OMITTED, mode=0o644, size=1, is_file=True)
+        mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
+        return PathEntry(EntryKind.OMITTED, b"", mode, *version, is_file=True, changed_ns=self._changed_ns(status))
+
+    def _changed_ns(self, status: os.stat_result) -> int:
+        return SYSTEM.changed_at_ns(status) if self._audience >= Audience.HOME else 0
 
     def entries(self, paths: Sequence[str], listed: Sequence[str], packer: ContentPacker | None = None) -> Entries:
         """Exactly these paths, the children of the `listed` folders, and what leads to them. Raises as `view`."""
@@ -165,16 +224,16 @@ class FolderSnapshot:
                 return False
             if stat.S_ISLNK(status.st_mode):
                 ancestors[part] = status
-                destination = os.fsdecode(self._link(part)[1]) + path[len(part) :]
-                if depth < 16:
-                    self._follow(posixpath.normpath(destination), found, ancestors, depth + 1)
+                if (destination := self._link(part)[1]) and depth < 16:
+                    target = posixpath.normpath(os.fsdecode(destination) + path[len(part) :])
+                    self._follow(target, found, ancestors, depth + 1)
                 return True
             (found if part == path else ancestors)[part] = status
         return True
 
     def _link(self, path: str) -> tuple[bytes, bytes]:
         target = os.fsencode(os.readlink(self._folder / path))
-        if (destination := link_destination(os.fsencode(path), target)) is None:
+        if not (destination := link_destination(os.fsencode(path), target) or b"") and self._audience < Audience.HOME:
             raise NotPortableError(f"uses {path}, a link out of the folder")
         return target, destination
 
@@ -194,32 +253,41 @@ class FolderSnapshot:
     def _read_layer(self, pattern: str) -> Layer | str:
         """All that matches a pattern, with the contents of folders; or why that cannot be sent."""
         listing: Listing = {}
+        ancestors: Listing = {}
+        entries: Entries = {}
         size, packer = 0, self._packer()
         try:
             with FOLDER_LOCK:
-                for path, status in self._matches(pattern):
+                for path, status, is_sent in self._matches(pattern, ancestors):
+                    if not is_sent:
+                        if (key := os.fsencode(path)) not in self._small.entries:
+                            entries[key] = self._stand_in(path, status)
+                        continue
                     size += 0 if path in listing else status.st_size
                     listing[path] = status
                     if len(listing) > LAYER_FILES_MAX or size > LAYER_BYTES_MAX:
                         limit = f"{LAYER_FILES_MAX:,} files or {size_text(LAYER_BYTES_MAX)}"
                         return f"uses {pattern}, which has more than {limit}"
-            listing.pop(".", None)
-            entries = {
-                key: self._entry(path, status, packer)
-                for path, status in listing.items()
-                if not is_current(self._small.entries.get(key := os.fsencode(path)), status)
-            }
+            passed = self._unlisted_folders(ancestors)
+            for path, status in (ancestors | listing).items():
+                shared = self._small.entries.get(key := os.fsencode(path))
+                is_completed = path in listing and shared is not None and shared.is_partial
+                if (
+                    path != "."
+                    and (path in listing or path not in passed)
+                    and (is_completed or not is_current(shared, status))
+                ):
+                    entries[key] = self._entry(path, status, packer)
         except NotPortableError as reason:
             return str(reason)
-        return self._stored_layer(entries)
+        return self._stored_layer(entries)._replace(passed=passed)
 
-    def _matches(self, pattern: str) -> Iterator[tuple[str, os.stat_result]]:
+    def _matches(self, pattern: str, ancestors: Listing) -> Iterator[tuple[str, os.stat_result, bool]]:
         for match in glob.iglob(pattern, root_dir=self._folder, recursive=True):
             found: Listing = {}
-            ancestors: Listing = {}
             self._follow(posixpath.normpath(match.replace(os.sep, "/")), found, ancestors)
-            yield from (ancestors | found).items()
             for path, status in found.items():
+                yield path, status, True
                 yield from self._listing.tree(path) if stat.S_ISDIR(status.st_mode) else ()
 
     def _stored_layer(self, entries: Entries) -> Layer:
@@ -243,10 +311,9 @@ class FolderSnapshot:
             return PathEntry(EntryKind.LINK, self._link(path)[0], mode, *version)
         if not stat.S_ISREG(status.st_mode):
             raise NotPortableError(f"uses {path}, which is not a regular file")
-        is_inline = packer is not None and packer.reserve(status.st_size)
-        if not is_inline and (self._local or not packer):
-            return PathEntry(EntryKind.FILE, None, mode, *version)
-        return self._read_file(path, status.st_size if is_inline else -1)
+        if packer is None:
+            return PathEntry(EntryKind.FILE, None, mode, *version, changed_ns=self._changed_ns(status))
+        return self._read_file(path, status.st_size if packer.reserve(status.st_size) else -1)
 
     def _read_file(self, path: str, inline_bytes_max: int) -> PathEntry:
         """A file with the version that its content has, which may be newer than the one that was listed."""
@@ -279,6 +346,8 @@ def is_current(entry: PathEntry | None, status: os.stat_result | None) -> bool:
     if entry is None or entry.kind in (EntryKind.ABSENT, EntryKind.OMITTED):
         return status is None
     if status is None or stat.S_ISDIR(status.st_mode) != (entry.kind is EntryKind.FOLDER):
+        return False
+    if entry.changed_ns and entry.changed_ns != SYSTEM.changed_at_ns(status):
         return False
     version = status.st_size, status.st_mtime_ns, status.st_mode & SYSTEM.stored_mode_mask
     return (

@@ -6,6 +6,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
@@ -28,6 +29,24 @@ def own_devices(count, folder, *options, prepare=lambda made: None):
             each.tell("mine", "d0")
             wait_for(lambda e=each: made[0].peers()[e.name]["own"] and e.peers()["d0"]["own"], "one owner", *made)
         yield made
+
+
+@contextlib.contextmanager
+def separate_hosts(count=2, *options):
+    """Own devices, outside the temporary folder, each with its own home and temporary folder. Yields the first one's
+    folder, which the others do not see, and the devices."""
+
+    def separate(made):
+        for device in made:
+            for variable, name in (("HOME", "user"), ("TMPDIR", "tmp")):
+                (device.folder / name).mkdir()
+                device.variables[variable] = str(device.folder / name)
+
+    with (
+        tempfile.TemporaryDirectory(prefix="meshwit-hosts-", dir="/srv") as base,
+        own_devices(count, Path(base), *options, prepare=separate) as made,
+    ):
+        yield Path(base, "work"), made
 
 
 class Shell:

@@ -15,26 +15,32 @@ from meshwit.programs.execution import execute
 from meshwit.programs.messages import RunReply, pack
 from meshwit.programs.run_host import RunHost
 from meshwit.programs.served_folder import Describe, ServedFolder
+from meshwit.programs.settlement import Settlement
 from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.entries import EntryKind, PathEntry, StoredContent
+from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.repeats import RunCourse, RunPlace
 from tests.programs.hosts import Shell
 
 pytestmark = pytest.mark.skipif(os.name != "posix" or not shutil.which("bash"), reason="needs bash")
 
 
 class Runs:
+    """A caller, and another person's device."""
+
     def __init__(self, tmp_path):
         self.shell, self.store = Shell(tmp_path / "work"), BlobStore(tmp_path / "blobs")
         self.folder = CallerFolder(self.shell.folder, self.store, os.environ)
-        self.host = RunHost("here", self.store, tmp_path, True, {})
+        self.settlement = Settlement(self.folder, "job")
+        self.host = RunHost("other", self.store, tmp_path, False, {})
 
-    def start(self, command, is_last_try=True, **options):
-        prepared = self.folder.prepare(command, (), CommandOptions(**options), is_last_try=is_last_try)
+    def start(self, command, **options):
+        prepared = self.folder.prepare(command, (), CommandOptions(**options))
         packed = execute(prepared.packed, self.host)[1]
-        return lambda: self.folder.finish(prepared, packed, "2")
+        return lambda: self.settlement.settle(prepared, packed, "2")
 
     def output(self, command, **options):
-        return self.start(command, **options)()[0].stdout.decode()
+        return self.start(command, **options)().reply.stdout.decode()
 
 
 @pytest.fixture
@@ -43,54 +49,71 @@ def runs(tmp_path, monkeypatch):
     return Runs(tmp_path)
 
 
-def test_a_run_sees_small_named_and_included_files(runs):
+def test_a_run_gets_small_named_and_included_files(runs):
     runs.shell("mkdir d; touch small d/small .env skipped; echo 'skip*' > .meshwitignore; truncate -s 2M a.msh b c")
-    listing = "find -type f | sort | xargs"
-    assert runs.output(listing) == "./d/small ./small\n"
-    assert runs.output(f"{listing}; : --job=a skipped", include=["c"]) == "./a.msh ./c ./d/small ./skipped ./small\n"
-    assert runs.output(listing) == "./d/small ./small\n"
+    assert sorted(runs.folder.list_sent("true", (), CommandOptions())[0]) == ["d/small", "small"]
+    sent = runs.folder.list_sent(": --job=a skipped", (), CommandOptions(include=["c"]))[0]
+    assert sorted(sent) == ["a.msh", "c", "d/small", "skipped", "small"]
+
+
+def test_other_people_learn_no_more_than_names(runs):
+    runs.shell(
+        "mkdir .git; echo x | tee .git/secret-name ../beside ignored; echo ignored > .meshwitignore; seq 400000 >b"
+    )
+    prepared = runs.folder.prepare("true", (), CommandOptions())
+    sent = prepared.packed[0] + b"".join(blob.read() for blob in prepared.packed[1])
+    assert [word for word in (b"secret-name", b"beside", b"ignored", b"work", b"400000") if word in sent] == []
+    assert prepared.seen[b"b"].size == 1
+    assert runs.start("cat $(echo B | tr B b)")().place is RunPlace.HOME  # not sent because a device asks for it
 
 
 def test_many_inputs_do_not_displace_a_script(runs):
     runs.shell("seq -f %g.txt 2500 | xargs touch; echo found > z.conf")
-    assert runs.output("cat $(echo Z.CONF | tr A-Z a-z) 2500.txt && find -type f | wc -l").split() == ["found", "2"]
-    assert runs.folder.unlisted == 1500
+    assert runs.output("cat $(echo Z.CONF | tr A-Z a-z) 2500.txt") == "found\n"
+    assert runs.folder.list_withheld() == ([], 2500)
     served = ServedFolder(runs.shell.folder, runs.store, {})
     assert "only a part" in served.answer(Describe(command=b"ls")).refusal
     assert b"999.txt" in served.answer(Describe(command=b"cat 999.txt")).entries
 
 
-def test_a_file_that_was_not_sent_is_reported_and_never_lost(runs):
-    runs.shell("truncate -s 2M big")
-    hidden, before = "$(echo BIG | tr A-Z a-z)", runs.shell.files()
-    assert "not sent" in runs.start(f"touch new; rm {hidden}")()[0].error
+@pytest.mark.parametrize("use", ["rm", "cat", "echo x >>", "echo x >", "mv -t d"])
+def test_a_run_that_uses_an_unsent_file_changes_nothing(runs, use):
+    runs.shell("truncate -s 2M big; mkdir d")
+    before = runs.shell.files()
+    assert runs.start(f"touch new; {use} $(echo BIG | tr A-Z a-z); true")().cause == "used big, which was not sent"
     assert runs.shell.files() == before
-    assert "saved as big.conflict-2" in runs.start(f"echo x >> {hidden}")()[1][0].message
-    assert runs.shell.files() == before | {"big.conflict-2": b"x\n"}
-    if not os.statvfs(runs.shell.folder).f_flag & getattr(os, "ST_NOATIME", -1):
-        assert runs.start(f"cat {hidden}")()[0].missed == [b"big"]
 
 
 def test_conflicts_lose_nothing(runs):
     runs.shell("echo old | tee edited deleted log")
     first = runs.start("echo 1 > both.txt; echo = > same; echo 1 >> log")
-    second = runs.start("echo 2 > both.txt; echo = > same; echo 2 >> log; echo run > edited; rm deleted")
+    second = runs.start("echo 2 > both.txt; echo = > same; echo 2 >> log; echo run > edited")
+    third = runs.start("mv deleted deleted.old")
     runs.shell("echo by the user | tee edited deleted")
-    assert not first()[1] and len(second()[1]) == 3
+    assert not first().warnings and len(second().warnings) == 2 and third().place is RunPlace.ALONE
     assert runs.shell.files() == {
-        "both.txt": b"1\n", "both.conflict-2.txt": b"2\n", "same": b"=\n", "log": b"old\n1\n2\n",
-        "edited": b"by the user\n", "edited.conflict-2": b"run\n", "deleted": b"by the user\n",
-    }  # fmt: skip
+        "both.txt": b"1\n",
+        "both.conflict-2.txt": b"2\n",
+        "same": b"=\n",
+        "log": b"old\n1\n2\n",
+        "edited": b"by the user\n",
+        "edited.conflict-2": b"run\n",
+        "deleted": b"by the user\n",
+    }
 
 
-@pytest.mark.parametrize(
-    ("end", "options"), [("false", {"is_last_try": False}), ("kill -9 $$", {}), ("sleep 60", {"timeout_s": 0.2})]
-)
-def test_an_unfinished_or_retried_run_changes_nothing(runs, end, options):
-    runs.shell("echo old > a")
-    assert runs.start(f"echo half > a; touch b; {end}", **options)()[0].failure
-    assert runs.shell.files() == {"a": b"old\n"}
-    assert runs.output("ls; cat a") == "a\nold\n"
+@pytest.mark.parametrize(("end", "options"), [("kill -9 $$", {}), ("sleep 60", {"timeout_s": 0.3})])
+def test_an_unfinished_run_only_adds_files(runs, end, options):
+    runs.shell("echo old | tee a c log")
+    runs.settlement.policy.has_home = False
+    assert runs.start(f"echo half > a; touch b; rm c; echo new >> log; {end}", **options)().reply.failure
+    assert runs.shell.files() == {
+        "a": b"old\n",
+        "a.conflict-2": b"half\n",
+        "b": b"",
+        "c": b"old\n",
+        "log": b"old\nnew\n",
+    }
 
 
 FILE = PathEntry(EntryKind.FILE, b"x")
@@ -106,14 +129,19 @@ FILE = PathEntry(EntryKind.FILE, b"x")
         {b"l": PathEntry(EntryKind.LINK, b"."), b"m": PathEntry(EntryKind.LINK, b"l/..")},
         {b"l": PathEntry(EntryKind.LINK, b".git"), b"l/hook": FILE},
         {b"z": PathEntry(EntryKind.FILE, StoredContent("..work/a", 4))},
+        {b"z": PathEntry(EntryKind.FILE, None, source=b"../other/secret")},
+        {b"z": PathEntry(EntryKind.FILE, None, source=b".git/config"), b".git/config": PathEntry(EntryKind.ABSENT)},
+        {b".git/config": PathEntry(EntryKind.APPENDED, b"x")},
         {b"new/z": PathEntry(EntryKind.FILE, StoredContent("0" * 64, 1))},
     ],
 )
 def test_returned_files_stay_in_the_folder_and_come_whole(runs, tmp_path, changes):
-    runs.shell("echo old | tee a b; mkdir .git ../other; ln -s ../other exit")
+    runs.shell("echo old | tee a b; mkdir .git ../other; touch .git/config ../other/secret; ln -s ../other exit")
     before, reply = runs.shell.files(), RunReply(changes={b"a": FILE, b"b": PathEntry(EntryKind.ABSENT)} | changes)
     prepared = runs.folder.prepare("true", (), CommandOptions())
-    assert "not applied" in runs.folder.finish(prepared, pack(reply, (), runs.store), "1")[0].error
+    runs.settlement.policy.has_home = False
+    outcome = runs.settlement.settle(prepared, pack(reply, (), runs.store), "1")
+    assert isinstance(outcome, RunCourse) or outcome.reply.error
     assert runs.shell.files() == before and not list(tmp_path.rglob("outside"))
 
 
@@ -169,8 +197,7 @@ def test_a_rewritten_file_that_grew_is_not_appended_to(runs):
 
 def test_runs_append_to_a_large_file_that_they_copy_from_the_folder(runs):
     runs.shell("seq 300000 > big")
-    runs.folder = CallerFolder(runs.shell.folder, runs.store, os.environ, local=True)
-    other = runs.folder.prepare("echo b | tee -a big", (), CommandOptions())
-    runs.start("echo a | tee -a big")()
-    assert not runs.folder.finish(other, execute(other.packed, runs.host)[1], "2")[1]
+    runs.folder.audience, runs.host = Audience.HOME, runs.host._replace(is_home=True)
+    for finish in [runs.start(f"echo {line} | tee -a big") for line in "ab"]:
+        assert not finish().warnings
     runs.shell("(seq 300000; echo a; echo b) | cmp - big")

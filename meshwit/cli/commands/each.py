@@ -119,6 +119,9 @@ def each(
         list[str] | None, Option("--with", metavar="PATH", help="Also send this file or folder.")
     ] = None,
     in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
+    no_repeat: Annotated[
+        bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with outside effects.")
+    ] = False,
     duplicates: Annotated[bool, Option("--duplicates", help="Let a slow run start again on a faster device.")] = False,
     requires: Annotated[str, Option(metavar="CONDITION", help="Use only such devices: 'ffmpeg>=5'.")] = "",
     cores: Annotated[int, Option(min=0, metavar="N", help="Cores that each run uses.")] = 0,
@@ -141,8 +144,9 @@ def each(
       meshwit each --grid angle=0:20:5 --collect drag='Cd = (.+)' ./solve {angle}
 
     {} is the input, {.} drops its extension, {/} is its name, {//} its folder, {2} the second input, {#} the run's
-    number. Each run gets a copy of the files that it names and of the folder's small files. Its changes come back when
-    it ends. The exit code is the number of failed runs, up to 101, or 255 for another error.
+    number. Each run works in a copy of the folder. Its changes are applied when it ends, and `meshwit undo` reverses
+    them. A run that lacked a file or program is repeated. The exit code is the number of failed runs, up to 101, or
+    255 for another error.
     """
     background = detaching.detached_folder()
     with _errors(), in_process_peer():
@@ -159,7 +163,13 @@ def each(
             raise ValueError("--header takes only `:`")
         parse_jobs(jobs or "0", 1)
         halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
-        options = CommandOptions(include or (), variables, in_place, parse_duration(timeout, "--timeout") or None)
+        options = CommandOptions(
+            include or (),
+            variables,
+            in_place,
+            parse_duration(timeout, "--timeout") or None,
+            allows_repeats=not no_repeat,
+        )
         needed = parse_resources(
             cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()
         )

@@ -8,7 +8,8 @@ import os
 import re
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,10 +28,11 @@ from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.model.display_text import count_text
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
-from meshwit.programs.messages import RunReply, RunRequest, unpack
+from meshwit.programs.messages import RunReply
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
-from meshwit.workspace.paths import shown
+from meshwit.workspace.destination import CompletionRecord
+from meshwit.workspace.journal import lock_path, recover
 
 FAILURES_SHOWN: Final = 5
 
@@ -65,7 +67,7 @@ class CommandInputs:
         sources = sources or [inputs.InputSource(iter(())) if options.pipe else format.source(format.lines("-"))]
         records, names, count = inputs.combine(sources, link=options.link)
         first = list(itertools.islice(records, 1))
-        self._records = map(portable, itertools.chain(first, records))
+        self._records: Iterable[inputs.Record] = map(portable, itertools.chain(first, records))
         self.names = names or [""] * sum(map(len, first))
         self.total = None if count is None or options.fill else -(-count // (options.group or 1))
         self.text = command_text(words, names, options.marker, quoted=options.quoted, appends=not options.pipe)
@@ -73,6 +75,16 @@ class CommandInputs:
         for name in re.findall(r"(?<!\$)\{([^\W\d]\w*)\}", self.text) if self.is_study else ():
             if name not in names:
                 say(f"{{{name}}} is not replaced: the parameters are {', '.join(filter(None, names))}")
+
+    @property
+    def is_numbered_by_slots(self) -> bool:
+        """Whether the runs cannot be listed in advance."""
+        return self._options.pipe or self._options.fill
+
+    def list_runs(self) -> list[RunInput]:
+        """All runs, without using them up."""
+        self._records = list(self._records)
+        return list(self.runs(1))
 
     def runs(self, slots: int) -> Iterator[RunInput]:
         """The runs; call it once."""
@@ -92,11 +104,13 @@ class CommandJob:
 
     def __init__(self, given: CommandInputs, output: OutputOptions, jobs: str) -> None:
         self._given, self._output, self._jobs = given, output, jobs
+        recover([lock_path(Path.cwd())])  # a killed job may have left half a run, and its record
         self._store, self._home = BlobStore(user_folder()), ""
         self._resumes = resume = output.resume or output.resume_failed
         self._log = JobLog(output.joblog, resume=resume) if output.joblog else None
         self._files = self._log_table = self._study = None
         self._failures: list[str] = []
+        self._renumbered: list[list[str]] = []
         if output.results.endswith(".json") or output.results.startswith("-."):
             raise ValueError("--results takes a folder, or a .csv or .tsv file")
         if output.results.endswith((".csv", ".tsv")):
@@ -120,13 +134,13 @@ class CommandJob:
 
     def sent_names(self, options: CommandOptions) -> tuple[set[str], set[str]]:
         """The files and the environment variables that the runs would take to any device."""
-        folder = CallerFolder(Path.cwd(), self._store, dict(os.environ), local=True)
+        folder = CallerFolder(Path.cwd(), self._store, dict(os.environ))
         files, variables = set[str](), set[str]()
         for run in self._remaining(usable_cores()):
             command = self._given.template.command(Inputs(run.values, run.number), os.path.lexists)
-            if not (prepared := folder.prepare(command, run.values, options)).in_place:
-                files.update(prepared.sent_files)
-                variables.update(map(shown, unpack(prepared.packed, RunRequest).variables))
+            sent_files, sent_variables = folder.list_sent(command, run.values, options)
+            files.update(sent_files)
+            variables.update(sent_variables)
         return files, variables
 
     def run(
@@ -142,15 +156,19 @@ class CommandJob:
         slots = streams.stream(at_home=options.in_place).slots
         jobs = parse_jobs(self._jobs, slots)
         plan = EachPlan(self._given.template, self._remaining(jobs or slots), self._given.total, options, jobs, tries)
+        plan = plan._replace(record=self._plan_record)
         if halting.needs_total or (self._resumes and plan.total is not None):
             plan = plan._replace(runs=(runs := list(plan.runs)), total=len(runs))
         if self._log:
             self._log.begin()
+        if self._study and len(self._renumbered) > 1:
+            self._study[1].rewrite(self._renumbered)
         runner, printer = Runner(plan, streams, halting), self._printer(commands=self._output.verbose)
         progress = ProgressLine(plan.total)
 
         def ended(run: EndedRun) -> None:
-            self._record(run)
+            if run.reply.exit_code > 0 and len(self._failures) < FAILURES_SHOWN:
+                self._failures.append(f"{describe(run)}: {run.reply.failure}")
             printer.add(run)
             progress.ended()
 
@@ -171,9 +189,14 @@ class CommandJob:
         header, *rows = GrowingTable(file, resume=True).rows() or [study.columns]
         if header[-3:] != study.columns[-3:] or (self._resumes and header != study.columns):
             raise ValueError(f"{file} exists and has other columns: choose another file with --out")
-        if self._resumes and not self._log:
+        table = GrowingTable(file, resume=self._resumes)
+        if self._resumes and (rows or not self._log) and not self._given.is_numbered_by_slots:
+            rows = study.renumber([row for row in rows if len(row) == len(header)], self._given.list_runs(), table)
+            self._succeeded = {int(row[0]): row[-3] == "0" for row in rows}
+            self._renumbered = [header, *rows]
+        elif self._resumes and not self._log:
             self._succeeded = {int(row[0]): row[-3] == "0" for row in rows if len(row) == len(header)}
-        return GrowingTable(file, resume=self._resumes)
+        return table
 
     def _remaining(self, slots: int) -> Iterator[RunInput]:
         for run in self._given.runs(slots):
@@ -193,6 +216,12 @@ class CommandJob:
             self._store, keep_order=output.keep_order, tag=tag, commands=commands, outputs=not output.results
         )
 
+    def _plan_record(self, run: EndedRun) -> CompletionRecord:
+        files = [table.file for table in (self._log, self._log_table, self._study and self._study[1]) if table]
+        return CompletionRecord(
+            files + (self._files.list_new(run.inputs) if self._files else []), partial(self._record, run)
+        )
+
     def _record(self, run: EndedRun) -> None:
         if self._files:
             self._files.add(run, self._store)
@@ -202,11 +231,9 @@ class CommandJob:
             self._study[1].add(self._study[0].row(run, self._store))
         if self._log:
             self._log.add(run, self._home)
-        if run.reply.exit_code > 0 and len(self._failures) < FAILURES_SHOWN:
-            self._failures.append(f"{describe(run)}: {run.reply.failure}")
 
     def _summarize(self, runner: Runner, halting: Halting, seconds: float) -> None:
-        for line in (*self._failures, *runner.notes()):
+        for line in (*self._failures, *runner.notices.summarize()):
             say(line)
         shares = ", ".join(f"{count:,} on {name}" for name, count in runner.devices.most_common())
         failed = f", {halting.failed:,} failed" if halting.failed else ""

@@ -13,7 +13,7 @@ from typing import Final
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
-from meshwit.workspace.copies import remove_tree
+from meshwit.workspace.paths import remove_tree
 
 _VARIABLE: Final = "MESHWIT_EACH_DETACHED"
 KEPT_DAYS: Final = 30

@@ -18,7 +18,6 @@ from meshwit.workspace.entries import Content, open_content
 
 WARNINGS_SHOWN: Final = 5
 """For each kind; the job's log has the others."""
-_HINTS: Final = {"file-not-sent": " (send them with --with PATH, or use --in-place)"}
 
 
 def say(message: str) -> None:
@@ -72,7 +71,7 @@ class RunPrinter:
         for warning in run.warnings:
             self._warnings[warning.code] += 1
             if self._warnings[warning.code] <= WARNINGS_SHOWN:
-                say(f"{describe(run)}: {warning}{_HINTS.get(warning.code, '')}")
+                say(f"{describe(run)}: {warning}")
 
     def _copy(self, content: Content, tag: bytes, target: BinaryIO) -> None:
         if not content:

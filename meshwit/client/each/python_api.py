@@ -36,6 +36,7 @@ def each(
     timeout: float | None = None,
     halt: str = "never",
     in_place: bool = False,
+    repeat: bool = True,
     duplicates: bool = False,
     requires: str = "",
     here: bool = False,
@@ -55,6 +56,7 @@ def each(
         command: a shell command or a list of arguments, with replacement strings such as `{}` and `{name}`.
         table: a file, or rows.
         include: as `--with`.
+        repeat: False for `--no-repeat`.
         retries: further tries of a failed run.
         on_row: called with the row of each run when it ends.
         resources: `cores`, `memory`, `gpus`, `gpu_memory` and `resources`, as for `Executor`.
@@ -84,7 +86,7 @@ def each(
     text = command_text(words, names, quoted=not isinstance(command, str))
     study, halting = Study(names, compile_patterns(collect or {})), Halting(halt)
     check_columns("stdout", "stderr", "error", *filter(None, names), *(collect or {}))
-    options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout)
+    options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout, allows_repeats=repeat)
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
     queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all, keep_unchecked=keep_unchecked)
@@ -101,6 +103,6 @@ def each(
 
     runner = Runner(plan, streams, halting)
     runner.run(add)
-    for line in runner.notes():
+    for line in runner.notices.summarize():
         log_warning(line)
     return [row for _, row in sorted(rows.items())]

@@ -12,12 +12,13 @@ import itertools
 import os
 import re
 import shutil
+from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from meshwit.blob import BlobSource
-from meshwit.client.each.runner import EndedRun
+from meshwit.client.each.runner import EndedRun, RunInput
 from meshwit.files.atomic_write import whole_file
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
@@ -46,11 +47,11 @@ class JobLog:
     """
 
     def __init__(self, path: str, *, resume: bool) -> None:
-        self._file, self._appends = Path(path.removeprefix("+")), resume or path.startswith("+")
+        self.file, self._appends = Path(path.removeprefix("+")), resume or path.startswith("+")
         self.succeeded: dict[int, bool] = {}
-        self._earlier = self._file.read_bytes() if self._appends and self._file.is_file() else b""
+        self._earlier = self.file.read_bytes() if self._appends and self.file.is_file() else b""
         if resume and self._earlier and not self._earlier.startswith(b"Seq\t"):
-            raise ValueError(f"{self._file} is not a job log")
+            raise ValueError(f"{self.file} is not a job log")
         for found in re.finditer(rb"(?m)^(\d+)\t(?:[^\t\n]*\t){5}(-?\d+)\t(\d+)\t", self._earlier if resume else b""):
             self.succeeded[int(found[1])] = found[2] == found[3] == b"0"
 
@@ -66,7 +67,7 @@ class JobLog:
         self._write(_log_cells(run, home), "ab")
 
     def _write(self, cells: Sequence[Any], mode: str) -> None:
-        with self._file.open(mode) as file:
+        with self.file.open(mode) as file:
             file.write(os.fsencode("\t".join(map(str, cells))).replace(b"\n", b"\0") + b"\n")
 
 
@@ -80,6 +81,10 @@ class ResultFiles:
     def has(self, inputs: Inputs) -> bool:
         """True if a run is recorded."""
         return self._files(inputs)[0].exists()
+
+    def list_new(self, inputs: Inputs) -> list[Path]:
+        """The files of a run that do not exist yet."""
+        return [file for file in self._files(inputs) if not file.exists()]
 
     def add(self, run: EndedRun, store: BlobSource) -> None:
         """Record a run. Raises OSError."""
@@ -152,9 +157,20 @@ class GrowingTable:
     def sort(self) -> None:
         """Rewrite the file as `rows`."""
         if self.file.is_file() and (rows := self.rows()):
-            csv.writer(text := io.StringIO(), delimiter=self._separator, lineterminator="\n").writerows(rows)
-            with whole_file(self.file.resolve()) as file:
-                file.write(os.fsencode(text.getvalue()))
+            self.rewrite(rows)
+
+    def rewrite(self, rows: Sequence[Sequence[str]]) -> None:
+        """Replace the file by a header and rows."""
+        csv.writer(text := io.StringIO(), delimiter=self._separator, lineterminator="\n").writerows(rows)
+        with whole_file(self.file.resolve()) as file:
+            file.write(os.fsencode(text.getvalue()))
+        self._lacks_line_end = False
+
+    def spell(self, rows: Sequence[Mapping[str, Any]]) -> list[list[str]]:
+        """The cells that `rows` would return for these, after `add`."""
+        cells = [list(row.values()) for row in rows]
+        text: str = _table_writing.table_text(list(rows[0]), cells, self._separator, ".") if rows else ""
+        return list(csv.reader(io.StringIO(text, newline=""), delimiter=self._separator))[1:]
 
 
 def log_row(run: EndedRun, names: Sequence[str], home: str, store: BlobSource) -> dict[str, Any]:
@@ -181,6 +197,19 @@ class Study:
         self._number = "run_number" if "run" in (*names, *patterns) else "run"
         self.columns = [self._number, *_by_name((), self._names, "input"), *patterns, *RESULT_COLUMNS]
         check_columns(self._number, *filter(None, self._names), *patterns)
+
+    def renumber(self, rows: Sequence[list[str]], runs: Sequence[RunInput], table: GrowingTable) -> list[list[str]]:
+        """Give the rows of an earlier job the numbers of the runs with their inputs. The others follow the last run."""
+        numbers: dict[tuple[str, ...], deque[str]] = defaultdict(deque)
+        inputs = [{self._number: run.number} | _by_name(run.values, self._names, "input") for run in runs]
+        for number, *cells in table.spell(inputs):
+            numbers[tuple(cells)].append(number)
+        further, width = itertools.count(len(runs) + 1), len(self._names)
+        matches = (numbers[tuple(row[1 : 1 + width])] for row in rows)
+        return [
+            [found.popleft() if found else str(next(further)), *row[1:]]
+            for row, found in zip(rows, matches, strict=True)
+        ]
 
     def row(self, run: EndedRun, store: BlobSource, *, with_numbers: bool = False) -> dict[str, Any]:
         """The row of a run. Its inputs stay as they were written, unless `with_numbers`."""

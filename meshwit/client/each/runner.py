@@ -1,6 +1,8 @@
 """Runs a command for each input.
 
-A thread reads inputs and their files, and submits runs. The caller's thread applies each reply once, and retries.
+A thread reads inputs and their files, and submits runs. The caller's thread settles each reply once: it applies it, or
+submits the run again. Runs that must be alone go one at a time. Replies that could disturb such a run are held until it
+has ended, by when it has shown whether they are valid.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ import os
 import queue
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import CancelledError, Future
 from pathlib import Path
@@ -19,21 +21,25 @@ from typing import Any, Final, NamedTuple
 
 from meshwit.client.each.halting import Halting
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
+from meshwit.client.each.job_notices import JobNotices
 from meshwit.client.each.run_streams import RunStreams
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
-from meshwit.model.display_text import count_text
 from meshwit.peer.control.api import PeerError
-from meshwit.programs.caller_folder import NOT_APPLIED, CallerFolder, CommandOptions, PreparedRun
-from meshwit.programs.messages import RunReply
+from meshwit.programs.caller_folder import CommandOptions, PreparedRun
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.destination import CompletionRecord
+from meshwit.workspace.recovery import recovery_after_kill
+from meshwit.workspace.repeats import RunCourse, RunPlace
 
 AHEAD_PER_SLOT: Final = 64
 """Runs submitted ahead. Fewer leave slots idle between short runs; more read files long before they are needed."""
 AHEAD_BYTES_MAX: Final = 500_000_000
 """With more unfinished input, each slot has only one run waiting."""
 AHEAD_BORROWING: Final = 4096, 10 * AHEAD_BYTES_MAX
-"""Both limits with lenders, whose runs stay unfinished until all submitted runs have been verified."""
+"""Both limits with lenders, whose runs stay unfinished until they have been verified."""
 POLL_S: Final = 0.1
 RENEW_S: Final = 600.0
 """Interval for marking the blobs of waiting runs as used, which protects them from eviction."""
@@ -64,6 +70,7 @@ class EachPlan(NamedTuple):
         total: the number of runs, if known.
         jobs: runs at a time on all devices together; 0 for all slots.
         tries: per run.
+        record: how to note that a run has ended, so that a resumed job skips it.
     """
 
     template: Template
@@ -72,16 +79,23 @@ class EachPlan(NamedTuple):
     options: CommandOptions = CommandOptions()
     jobs: int = 0
     tries: int = 1
+    record: Callable[[EndedRun], CompletionRecord] = lambda _: CompletionRecord()
 
 
 class _Try(NamedTuple):
+    """`discarded` is the previous attempt and its reply, in case this device turns out not to run the job."""
+
     order: int
     run: RunInput
     slot: int
-    attempt: int = 1
+    course: RunCourse
+    number: int = 1
     command: str = ""
     prepared: PreparedRun | None = None
-    at_home: bool = False
+    discarded: tuple[_Try, Future[Any]] | None = None
+
+    def ended(self, reply: RunReply, warnings: Sequence[ActivityWarning] = ()) -> EndedRun:
+        return EndedRun(self.order, Inputs(self.run.values, self.run.number, self.slot), self.command, reply, warnings)
 
 
 class Runner:
@@ -89,19 +103,26 @@ class Runner:
 
     Attributes:
         devices: the number of ended runs on each.
+        notices: what the user should know about the job.
     """
 
     def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
-        self._folder = CallerFolder(Path.cwd(), streams.store, dict(os.environ), local=streams.peer is None)
         self.devices: Counter[str] = Counter()
-        self._in_place, self._why_in_place = 0, ""
         self._plan, self._streams, self._halting = plan, streams, halting
-        self._main = streams.stream(at_home=plan.options.in_place)
+        self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
+        job = self._main.id or self._folder.token
+        self._settlement = Settlement(self._folder, job, streams.name, allows_repeats=plan.options.allows_repeats)
+        self._policy = self._settlement.policy
+        self._policy.has_home = streams.has_home
+        self.notices = JobNotices(streams, self._settlement)
         self._events: queue.SimpleQueue[tuple[_Try, Future[Any]] | BaseException | None] = queue.SimpleQueue()
         self._room = threading.Condition()
         self._open: dict[int, _Try] = {}
         self._sizes: dict[int, int] = {}
         self._free_slots: list[int] = []
+        self._alone: _Try | None = None
+        self._waiting_to_be_alone: deque[_Try] = deque()
+        self._held: list[tuple[_Try, Future[Any]]] = []
         self._is_stopping = False
 
     def run(self, on_end: Callable[[EndedRun], None], is_interrupted: Callable[[], bool] = lambda: False) -> None:
@@ -112,36 +133,38 @@ class Runner:
             OSError, ValueError: the input cannot be read. Runs that have started end first.
         """
         self._main.report(total=self._plan.total or 0, note=f"runs in {Path.cwd()}")
-        threading.Thread(target=self._feed, name="meshwit inputs", daemon=True).start()
-        is_fed, input_error, renewed = False, None, time.monotonic()
-        try:
-            while not self._is_over(is_fed) and not is_interrupted():
-                with contextlib.suppress(queue.Empty):
-                    if isinstance(event := self._events.get(timeout=POLL_S), tuple):
-                        self._settle(*event, on_end)
-                    else:
-                        is_fed, input_error = True, event
-                if time.monotonic() - renewed > RENEW_S:
-                    renewed = time.monotonic()
-                    self._renew_blobs()
-        finally:
-            with self._room:
-                self._is_stopping = True
-                self._room.notify()
-            self._streams.end(cancel=bool(self._open))
+        with recovery_after_kill(self._folder.folder):
+            try:
+                if not self._plan.options.in_place:
+                    self.notices.announce_withheld()
+                threading.Thread(target=self._feed, name="meshwit inputs", daemon=True).start()
+                input_error = self._handle_events(on_end, is_interrupted)
+            finally:
+                with self._room:
+                    self._is_stopping = True
+                    self._room.notify()
+                self._streams.end(cancel=bool(self._open))
+                if any(one.prepared and not one.prepared.in_place for one in self._open.values()):
+                    self._keep_leftovers()
         if input_error:
             raise input_error
 
-    def notes(self) -> list[str]:
-        """What the user should know about how the runs saw the folder."""
-        lines = list(self._streams.borrowed.lines())
-        if self._in_place and (self._streams.borrows or not self._streams.is_alone):
-            lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
-        if self._folder.unlisted:
-            lines.append(
-                f"the folder is large: runs saw {self._folder.unlisted:,} of its files only if they named them"
-            )
-        return lines
+    def _handle_events(
+        self, on_end: Callable[[EndedRun], None], is_interrupted: Callable[[], bool]
+    ) -> BaseException | None:
+        is_fed, input_error, renewed = False, None, time.monotonic()
+        while not self._is_over(is_fed) and not is_interrupted():
+            with contextlib.suppress(queue.Empty):
+                if isinstance(event := self._events.get(timeout=POLL_S), tuple):
+                    self._receive(*event, on_end)
+                else:
+                    is_fed, input_error = True, event
+            if self._main.has_ended and self._open and self._events.empty():  # its runs are on other streams
+                self._events.put((next(iter(self._open.values())), self._main.submit(None)))
+            if time.monotonic() - renewed > RENEW_S:
+                renewed = time.monotonic()
+                self._renew_blobs()
+        return input_error
 
     def _is_over(self, is_fed: bool) -> bool:
         if self._halting.is_reached:
@@ -156,20 +179,35 @@ class Runner:
                     if self._is_stopping or self._halting.is_reached:
                         break
                     slot = heapq.heappop(self._free_slots) if self._free_slots else len(self._open) + 1
-                    first = self._open[order] = _Try(order, run, slot)
-                self._submit(first)
+                    first = self._open[order] = _Try(order, run, slot, self._policy.start)
+                if self._plan.jobs == 1:
+                    self._folder.refresh()
+                    self._settlement.destination.begin_next_round()
+                self._start(first)
             self._events.put(None)
         except BaseException as reason:
             self._events.put(reason)
 
     def _has_room(self) -> bool:
-        slots, count = self._main.slots, len(self._open)
+        slots, count = self._streams.slots, len(self._open)
         if count >= (self._plan.jobs or count + 1):
             return False
         if self._halting.when != "never" or self._plan.template.uses_slot:
             return count < slots  # a submitted run cannot be withdrawn
-        runs_max, bytes_max = AHEAD_BORROWING if self._streams.borrows else (AHEAD_PER_SLOT * slots, AHEAD_BYTES_MAX)
+        # The queue grows with each result, so that what the first runs reveal applies to most of the others.
+        ahead = min(AHEAD_PER_SLOT * slots, self._halting.done), AHEAD_BYTES_MAX
+        runs_max, bytes_max = AHEAD_BORROWING if self._streams.borrows else ahead
         return count < 2 * slots or (count < runs_max and sum(self._sizes.values()) < bytes_max)
+
+    def _start(self, one: _Try) -> None:
+        if one.course.place >= RunPlace.ALONE:
+            with self._room:
+                if self._alone is not None:
+                    self._waiting_to_be_alone.append(one)
+                    return
+                self._alone = one
+            self._folder.refresh()
+        self._submit(one)
 
     def _submit(self, one: _Try) -> None:
         plan, run = self._plan, one.run
@@ -178,36 +216,92 @@ class Runner:
             one = one._replace(command=plan.template.command(Inputs(run.values, run.number, one.slot), os.path.lexists))
             if len(os.fsencode(one.command)) > COMMAND_BYTES_MAX:
                 raise ValueError(f"the command is longer than {COMMAND_BYTES_MAX:,} bytes")
-            if plan.jobs == 1:
-                self._folder.refresh()
-            is_last = one.attempt >= plan.tries
-            prepared = self._folder.prepare(one.command, run.values, plan.options, run.stdin, is_last_try=is_last)
+            prepared = self._folder.prepare(one.command, run.values, plan.options, run.stdin, course=one.course)
+            self.notices.announce_in_place(run.number, prepared)
             with self._room:
                 if self._is_stopping:
                     return
                 one = self._open[one.order] = one._replace(prepared=prepared)
-                self._sizes[one.order] = len(prepared.packed[0]) + sum(each.size for each in prepared.packed[1])
-                future = self._streams.stream(at_home=prepared.in_place or one.at_home).submit(prepared.packed)
+                self._sizes[one.order] = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
+                at_home = prepared.in_place or (one.course.place > RunPlace.ANYWHERE and self._policy.has_home)
+                future = self._streams.stream(at_home=at_home).submit(prepared.packed)
         except Exception as reason:
             future = Future()
             future.set_exception(reason)
         future.add_done_callback(lambda done: self._events.put((one, done)))
 
+    def _receive(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
+        if (alone := self._alone) is None or alone.order != one.order:
+            if alone is not None and _may_disturb(future, alone.course):
+                self._held.append((one, future))
+            else:
+                self._settle(one, future, on_end)
+            return
+        self._settle(one, future, on_end)
+        held, self._held = self._held, []
+        for reply in held:
+            self._settle(*reply, on_end)
+        with self._room:
+            following = self._alone = self._waiting_to_be_alone.popleft() if self._waiting_to_be_alone else None
+        if following is not None:
+            self._folder.refresh()
+            self._submit(following)
+
     def _settle(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
-        reply, warnings = self._reply(one, future)
-        if self._streams.borrows and reply.error.startswith(NOT_APPLIED) and not one.at_home:
-            self._submit(one._replace(at_home=True))  # the changes may be a lender's
+        def is_retried(reply: RunReply) -> bool:
+            return bool(
+                reply.failure and one.prepared and one.number < self._plan.tries and not self._halting.is_reached
+            )
+
+        def record(reply: RunReply) -> CompletionRecord:
+            return CompletionRecord() if is_retried(reply) else self._plan.record(one.ended(reply))
+
+        outcome: SettledRun | RunCourse
+        if isinstance(error := self._find_error(future), StreamEndedError) and one.discarded:
+            self._policy.has_home = False
+            self._settle(*one.discarded, on_end)
             return
-        if reply.failure and one.prepared and one.attempt < self._plan.tries and not self._halting.is_reached:
-            self._main.report(note=f"run {one.run.number}: {reply.failure}; it is retried")
-            self._submit(one._replace(attempt=one.attempt + 1))
-            return
-        if reply.device:
+        if error is not None:
+            why = f"it {one.prepared.why_in_place}, but " if one.prepared and one.prepared.why_in_place else ""
+            outcome = SettledRun(RunReply(started=time.time()).failed(why + str(error).partition("\n")[0]))
+            record(outcome.reply).write()
+        else:
+            assert one.prepared is not None
+            outcome = self._settlement.settle(one.prepared, future.result(), str(one.run.number), record)
+        self._streams.leave_out(self._policy.left_out)
+        self.notices.announce_start(self._policy.start)
+        if isinstance(outcome, RunCourse):
+            self._main.report(note=f"run {one.run.number} {outcome.cause}; it is repeated")
+            discarded = (one._replace(discarded=None), future) if self._policy.has_home else None
+            self._start(one._replace(course=outcome, discarded=discarded))
+        elif is_retried(outcome.reply):
+            self._main.report(note=f"run {one.run.number}: {outcome.reply.failure}; it is retried")
+            self._folder.refresh()
+            left = one.course.replaceable | outcome.written
+            course = self._policy.start._replace(replaceable=left)
+            self._start(one._replace(course=course, number=one.number + 1, discarded=None))
+        else:
+            self._end(one, outcome)
+            on_end(one.ended(outcome.reply, outcome.warnings))
+
+    def _find_error(self, future: Future[Any]) -> Exception | None:
+        """Why a run has no reply. Raises what ends the whole job."""
+        try:
+            future.result()
+        except (PeerError, CancelledError):
+            raise
+        except Exception as reason:
+            if isinstance(reason, StreamEndedError) and self._main.has_ended:
+                raise
+            return reason
+        return None
+
+    def _end(self, one: _Try, settled: SettledRun) -> None:
+        reply = settled.reply
+        if reply.device and one.prepared:
             self.devices[reply.device] += 1
-            if one.prepared and one.prepared.why_in_place:
-                self._in_place += 1
-                self._why_in_place = self._why_in_place or f"run {one.run.number} {one.prepared.why_in_place}"
-        for problem in filter(None, (reply.failure, *warnings)):
+            self.notices.count_run(one.run.number, one.prepared, reply)
+        for problem in filter(None, (reply.failure, *settled.warnings)):
             self._main.report(note=f"run {one.run.number}: {problem}")
         with self._room:
             self._halting.count(reply.status, self._plan.total or 1)
@@ -217,23 +311,24 @@ class Runner:
             self._room.notify()
         if reply.failure:
             self._main.report(failed=self._halting.failed)
-        on_end(EndedRun(one.order, Inputs(one.run.values, one.run.number, one.slot), one.command, reply, warnings))
 
-    def _reply(self, one: _Try, future: Future[Any]) -> tuple[RunReply, list[ActivityWarning]]:
-        try:
-            packed = future.result()
-        except (PeerError, CancelledError):
-            raise
-        except Exception as reason:
-            if isinstance(reason, StreamEndedError) and self._main.has_ended:
-                raise
-            why = f"it {one.prepared.why_in_place}, but " if one.prepared and one.prepared.why_in_place else ""
-            return RunReply(started=time.time()).failed(why + str(reason).partition("\n")[0]), []
-        assert one.prepared is not None
-        return self._folder.finish(one.prepared, packed, str(one.run.number))
+    def _keep_leftovers(self) -> None:
+        for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
+            with contextlib.suppress(OSError, ValueError):
+                self.notices.leftovers += self._settlement.keep_leftovers(packed)
 
     def _renew_blobs(self) -> None:
         with self._room:
-            waiting = [each.prepared for each in self._open.values() if each.prepared]
-        for blob in {blob for each in waiting for blob in each.packed[1]}:
+            waiting = [one.prepared for one in self._open.values() if one.prepared]
+        for blob in {blob for prepared in waiting for blob in prepared.packed[1]}:
             self._streams.store.find(blob.hash)
+
+
+def _may_disturb(future: Future[Any], alone: RunCourse) -> bool:
+    """Whether a reply changes files that a run which must be alone may be using."""
+    try:
+        changes = unpack(future.result(), RunReply).changes
+    except (Exception, CancelledError):
+        return False
+    is_known = alone.place is RunPlace.ALONE and alone.contested
+    return any(path in changes for path in alone.contested) if is_known else bool(changes)

@@ -63,8 +63,10 @@ class TrainingScript:
                 if not os.path.isabs(text) and os.path.exists(text):
                     named.add(included_pattern(self._folder, text))
         with contextlib.suppress(OSError):
-            for path, status in itertools.islice(FolderListing(self._folder).tree("."), LISTED_MAX * is_restart):
-                if stat.S_ISREG(status.st_mode) and status.st_mtime >= self._began:
+            for path, status, is_sent in itertools.islice(
+                FolderListing(self._folder).tree("."), LISTED_MAX * is_restart
+            ):
+                if is_sent and stat.S_ISREG(status.st_mode) and status.st_mtime >= self._began:
                     named.add(glob.escape(path))
         return sorted(named - ({"."} - set(self._included)))
 

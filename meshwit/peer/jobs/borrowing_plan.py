@@ -96,9 +96,9 @@ def _files_of(step: StepCommand, context: Context) -> set[str]:
     if (paths := step.paths) is not None:
         files.update(paths.read_by(items))
         if paths.write_call and paths.write_call.activity.runs_program:
-            folder = CallerFolder(context.resolve("."), context.blobs, {}, local=True)
+            folder = CallerFolder(context.resolve("."), context.blobs, {})
             for item in items:
-                files.update(ScriptRun(*paths.program_arguments(item)).prepare(folder).sent_files)
+                files.update(folder.list_sent(*ScriptRun(*paths.program_arguments(item)).expand())[0])
     return files
 
 

@@ -117,7 +117,9 @@ class FolderService:
             if request.item is None or not stream.runs_only_at(peer, request.item):
                 return FolderAnswer(refusal="the call has also started elsewhere")
         if stream not in self._folders:
-            self._folders[stream] = ServedFolder(Path(job.calling.folder), self._store, job.calling.environment)
+            self._folders[stream] = ServedFolder(
+                Path(job.calling.folder), self._store, job.calling.environment, job.id, job.calling.name
+            )
         return await asyncio.to_thread(self._folders[stream].answer, query)
 
     # --- at the worker -----------------------------------------------------------------------------------------

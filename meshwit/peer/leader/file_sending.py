@@ -7,7 +7,6 @@ A task's file is written when its first result arrives, so duplicate and lost at
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections import Counter
 from collections.abc import Sequence
@@ -21,17 +20,14 @@ from meshwit.lang.runtime.commands import StepPaths
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
-from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import read_small
 from meshwit.plugins.registry import Registry
 
 if TYPE_CHECKING:
-    from meshwit.plugins.programs import script_runs
-    from meshwit.programs import caller_folder
+    from meshwit.plugins.programs import step_runs
 else:
-    script_runs = lazy_module("meshwit.plugins.programs.script_runs")
-    caller_folder = lazy_module("meshwit.programs.caller_folder")
+    step_runs = lazy_module("meshwit.plugins.programs.step_runs")
 
 BATCH_BYTES_MAX: Final = 32 * 1024 * 1024
 """Further files of one batch become blobs, however small."""
@@ -50,16 +46,15 @@ class TaskFolder:
         self.ledger: list[str] = []
         self._registry, self._blobs = registry, blobs
         self._stored: dict[tuple[int, str], Blob] = {}
-        self._runs: dict[
-            int, tuple[caller_folder.CallerFolder, dict[tuple[int, PeerId], caller_folder.PreparedRun]]
-        ] = {}
-        self.open((), None)
+        self._runs: dict[int, step_runs.StepRuns] = {}
+        self.open((), None, "")
 
-    def open(self, roots: Sequence[Path], start: tuple[str, int] | None) -> None:
-        """Set the job's folders, and its `RunStart`."""
+    def open(self, roots: Sequence[Path], start: tuple[str, int] | None, job: str) -> None:
+        """Set the job's folders, its `RunStart` and its id."""
         place = self._blobs, roots, Path(tempfile.gettempdir())
         self._reading = Context(*place)
         self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.ledger.append)
+        self._writing.job = job
 
     def item_bytes(self, paths: StepPaths, items: Sequence[Any]) -> float:
         """Estimate the size of one item's files from a sample; files that the items share do not count."""
@@ -104,24 +99,21 @@ class TaskFolder:
         arguments.insert(code.context_at, self._writing)
         code.function(*arguments)
 
-    def prepare_run(self, step: int, number: int, peer: PeerId, paths: StepPaths, item: Any) -> object:
-        """The request for an item's program, or the message with which the item fails."""
-        try:
-            if step not in self._runs:
-                self._runs = {other: runs for other, runs in self._runs.items() if runs[1]}
-                variables = {name: value for name, value in os.environ.items() if name in ("HOME", "LANG", "LC_ALL")}
-                self._runs[step] = caller_folder.CallerFolder(self._reading.resolve("."), self._blobs, variables), {}
-            folder, runs = self._runs[step]
-            runs[number, peer] = script_runs.ScriptRun(*paths.program_arguments(item)).prepare(folder)
-            is_withheld = is_outsider(peer) and runs[number, peer].in_place
-            return "the run needs the caller's device" if is_withheld else runs[number, peer].packed
-        except Exception as reason:
-            return str(reason)
+    def runs_of(self, step: int, paths: StepPaths, *, has_home: bool) -> step_runs.StepRuns:
+        """The programs of a step; `has_home` if this device is among its workers."""
+        if step not in self._runs:
+            self._runs = {other: runs for other, runs in self._runs.items() if runs.is_busy}
+            self._runs[step] = step_runs.StepRuns(self._writing, paths.program_arguments)
+        self._runs[step].has_home = has_home
+        return self._runs[step]
 
-    def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> None:
-        """Apply the changes of an item's program. Raises ValueError, and KeyError if an earlier leader prepared it."""
-        folder, runs = self._runs[step]
-        script_runs.finish_call(folder, runs.pop((number, peer)), reply, self._writing)
+    def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> str:
+        """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""
+        return self._runs[step].finish(number, peer, reply)
+
+    def take_unfit(self, step: int) -> list[tuple[PeerId, str]]:
+        """See `StepRuns.take_unfit`."""
+        return self._runs[step].take_unfit() if step in self._runs else []
 
 
 def _sample(items: Sequence[Any]) -> Sequence[Any]:

@@ -39,6 +39,7 @@ from meshwit.peer.leader.effects import (
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
+from meshwit.peer.leader.steps.retries import DISCARDED
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.tasks import NO_ITEMS, TaskResults
 from meshwit.peer.rates.item_durations import ItemDurations
@@ -71,11 +72,11 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
 
 
 def open_folder(
-    leader: JobLeader, _codec: Codec, _now: float, roots: Sequence[Path], start: tuple[str, int] | None
+    leader: JobLeader, _codec: Codec, _now: float, roots: Sequence[Path], start: tuple[str, int] | None, job: str
 ) -> list[Effect]:
     """See `TaskFolder.open`."""
     if leader.folder is not None:
-        leader.folder.open(roots, start)
+        leader.folder.open(roots, start, job)
     return []
 
 
@@ -89,8 +90,10 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
         groups, others = (items, step.items[0]) if step.settings.grouping else ([[each] for each in items], step.items)
         items = [[*pair] for pair in zip(items, folder.files_for(step.number, paths, groups, others), strict=True)]
     if step.settings.runs_programs:
+        runs = folder.runs_of(step.number, paths, has_home=step.judge in step.workers)
+        is_home, is_own = assign.peer == me, assign.peer in step.builders
         items = [
-            (PREPARED_RUN, item, folder.prepare_run(step.number, number, assign.peer, paths, step.items[number]))
+            (PREPARED_RUN, item, runs.prepare(number, step.items[number], assign.peer, is_home=is_home, is_own=is_own))
             for number, item in zip(assign.numbers, items, strict=True)
         ]
     return msgspec.structs.replace(assign, items=items)
@@ -111,10 +114,10 @@ def _write_files(
         with collect_warnings() as warnings[number]:
             try:
                 _, value, arguments = result
-                if step.settings.runs_programs:
-                    folder.finish_run(step.number, number, report.peer, *arguments)
-                else:
+                if not step.settings.runs_programs:
                     folder.write(step.paths, step.items[number], arguments)
+                elif cause := folder.finish_run(step.number, number, report.peer, *arguments):
+                    faults[number] = TaskFault(DISCARDED, f"it {cause}", span=step.paths.write_call.span)
                 values[place] = value
             except Exception as reason:
                 message = exception_message(type_name(reason), str(reason))
@@ -190,6 +193,9 @@ def _accept(
         done.step, report.peer, read.numbers, read.values, read.seconds, read.faults, outputs, done.worker, now,
         read.size,
     )  # fmt: skip
+    if isinstance(leader, JobLeader) and leader.folder is not None:
+        for peer, reason in leader.folder.take_unfit(done.step):
+            effects += leader.refused(done.step, peer, reason, now)
     return effects, read
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import os
 import uuid
 from collections.abc import Mapping, Sequence
@@ -9,15 +11,21 @@ from typing import Any, NamedTuple
 
 from meshwit.files.ledger import FileAccess
 from meshwit.lang.value_text import text_of
+from meshwit.model.display_text import one_line
 from meshwit.plugins.context import Context
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
-from meshwit.programs.execution import execute
-from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.execution import NESTING_VARIABLE, execute
+from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.run_host import RunHost
+from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.studies import SEARCHED_BYTES, check_columns, compile_patterns, output_text, result_row
 from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.entries import EntryKind, content_size
+from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.journal import hold_lock, lock_path
 from meshwit.workspace.paths import shown
+from meshwit.workspace.repeats import RunCourse
+from meshwit.workspace.validation import Attempt, check_findings
 
 
 class ScriptRun(NamedTuple):
@@ -35,8 +43,12 @@ class ScriptRun(NamedTuple):
         """The values that have names."""
         return self.values if isinstance(self.values, dict) else {}
 
-    def prepare(self, folder: CallerFolder) -> PreparedRun:
+    def prepare(self, folder: CallerFolder, course: RunCourse, audience: Audience) -> PreparedRun:
         """Read the files of the run. Raises ValueError and OSError."""
+        return folder.prepare(*self.expand(), self.input.encode(), course=course, audience=audience)
+
+    def expand(self) -> tuple[str, list[str], CommandOptions]:
+        """The command with its values, the values, and the options. Raises ValueError."""
         if not 0 <= self.timeout < 10**6:
             raise ValueError(f"the timeout is a number of seconds below a million, not {self.timeout:g}")
         command, values = self.command, []
@@ -45,8 +57,7 @@ class ScriptRun(NamedTuple):
             values = ["" if each is None else text_of(each) for each in given]
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
-        options = CommandOptions(self.include or (), timeout_s=self.timeout or None)
-        return folder.prepare(command, values, options, self.input.encode())
+        return command, values, CommandOptions(self.include or (), timeout_s=self.timeout or None)
 
 
 def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]:
@@ -57,29 +68,52 @@ def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]
         raise ValueError(context.run_request)
     if context.run_request is not None:
         reply, context.run_reply = execute(context.run_request, host, log=False)
+        is_final = not unpack(context.run_request, RunRequest).job  # otherwise the leader may repeat it
     else:
-        folder = CallerFolder(context.resolve("."), context.blobs, os.environ, local=True)
-        prepared = call.prepare(folder)
-        reply, packed = execute(prepared.packed, host, log=False)
-        finish_call(folder, prepared, packed, context)
+        reply, is_final = _run_here(call, context, host), False
     outputs = {name: output_text(getattr(reply, name), context.blobs) for name in ("stdout", "stderr")}
     if max(content_size(reply.stdout), content_size(reply.stderr)) > SEARCHED_BYTES:
         context.warn("output-cut", f"only the last {SEARCHED_BYTES:,} bytes of the output are returned", call.command)
-    if reply.failure:
-        last = outputs["stderr"].strip().rpartition("\n")[2][-200:]
-        context.warn("program-failed", reply.failure + (f": {last}" if last else ""), call.command)
+    if is_final:
+        _warn_of_failure(reply, call.command, context)
     return call.named | result_row(reply, patterns, context.blobs) | outputs
 
 
-def finish_call(folder: CallerFolder, prepared: PreparedRun, packed: Any, context: Context) -> None:
-    """Apply and record the changes of a run. Raises ValueError if that fails."""
-    reply, warnings = folder.finish(prepared, packed, uuid.uuid4().hex[:6])
-    if reply.error and not unpack(packed, RunReply).error:
+def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
+    """Calls in other processes may share files with this one, so a repeat keeps them from applying their changes."""
+    folder = CallerFolder(context.resolve("."), context.blobs, os.environ, Audience.HOME)
+    settlement = Settlement(folder, context.job or folder.token, f"Program.Run {one_line(call.command, 60)}")
+    outcome: SettledRun | RunCourse = RunCourse()
+    with contextlib.ExitStack() as stack:
+        for attempt in itertools.count():
+            assert isinstance(outcome, RunCourse)
+            prepared = call.prepare(folder, outcome, Audience.HOME)
+            reply, packed = execute(prepared.packed, host, log=False)
+            if not attempt and (reply.changes or check_findings(Attempt({}, {}, reply.findings, reply.missed))):
+                stack.enter_context(hold_lock(lock_path(folder.folder, f"calls{os.environ.get(NESTING_VARIABLE, '')}")))
+            if isinstance(outcome := settlement.settle(prepared, packed, uuid.uuid4().hex[:6]), SettledRun):
+                break
+    assert isinstance(outcome, SettledRun)
+    report_run(call, prepared, outcome, context)
+    return outcome.reply
+
+
+def _warn_of_failure(reply: RunReply, command: str, context: Context) -> None:
+    if reply.failure:
+        last = output_text(reply.stderr, context.blobs).strip().rpartition("\n")[2][-200:]
+        context.warn("program-failed", reply.failure + (f": {last}" if last else ""), command)
+
+
+def report_run(call: ScriptRun, prepared: PreparedRun, settled: SettledRun, context: Context) -> None:
+    """Give the warnings of a run, and record its changes. Raises ValueError if they could not be applied."""
+    reply = settled.reply
+    if not settled.is_applied:
         raise ValueError(reply.error)
-    for each in warnings:
-        context.warn(each.code, each.message, "Program.Run")
-    if prepared.why_in_place:
-        context.warn("ran-in-place", f"it ran in place on the job's device: it {prepared.why_in_place}", "Program.Run")
+    _warn_of_failure(reply, call.command, context)
+    for warning in settled.warnings:
+        context.warn(warning.code, warning.message, "Program.Run")
+    if why := prepared.why_in_place or reply.why_in_place:
+        context.warn("ran-in-place", f"it ran in place on the job's device: it {why}", "Program.Run")
     for path, change in reply.changes.items():
         if change.kind is not EntryKind.FOLDER:
             access = {EntryKind.ABSENT: FileAccess.REMOVE, EntryKind.APPENDED: FileAccess.ADD}.get(

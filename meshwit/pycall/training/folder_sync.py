@@ -16,8 +16,7 @@ from meshwit.programs.served_folder import Commit, Describe, Read
 from meshwit.pycall.worker.folder_mirror import FolderAccess
 from meshwit.workspace.copies import Workspace
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, open_content
-from meshwit.workspace.folder_listing import CACHE_FOLDER
-from meshwit.workspace.paths import below, parents
+from meshwit.workspace.paths import CACHE_FOLDER, below, parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]

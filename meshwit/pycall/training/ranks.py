@@ -22,8 +22,9 @@ from meshwit.pycall.training.folder_sync import FolderSync
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.folder_mirror import FolderMirror
 from meshwit.system import SYSTEM
-from meshwit.workspace.copies import Workspace, remove_tree
+from meshwit.workspace.copies import Workspace
 from meshwit.workspace.entries import EntryKind, PathEntry
+from meshwit.workspace.paths import remove_tree
 
 POLL_S: Final = 0.1
 SYNC_S: Final = 1.0

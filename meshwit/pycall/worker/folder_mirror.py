@@ -24,6 +24,7 @@ from meshwit.pycall.local_connection import LocalConnection
 from meshwit.workspace.copies import Workspace
 from meshwit.workspace.entries import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import parents, shown
+from meshwit.workspace.validation import Attempt, check_findings
 
 _psutil = lazy_module("psutil")
 
@@ -145,13 +146,15 @@ class FolderMirror:
         """End the call. Its files stay for the next one. If it `has_raised`, only a last attempt is committed."""
         self._check_closed()
         seen = self._workspace.entries()
-        changes, missed = self._workspace.collect(ContentPacker(self._store), list(self._appended), self.written)
+        changes, missed, findings = self._workspace.collect(ContentPacker(self._store), self._appended, self.written)
         unused = [
             path for path, each in seen.items() if path not in self._checked_at and each.kind is not EntryKind.OMITTED
         ]
         self._workspace.update(dict.fromkeys(unused if self._checked_at else seen, PathEntry(EntryKind.ABSENT)))
         if missed:
             raise ValueError(f"{shown(min(missed))}, which was not sent")
+        if discard := check_findings(Attempt(changes, seen, findings)):
+            raise ValueError(f"of a call that {discard.detail}")
         if not (changes or self.written):
             return
         name = shown(min(changes or self.written))

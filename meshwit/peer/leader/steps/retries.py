@@ -12,6 +12,8 @@ LOSSES_MAX: Final = 3
 """An item that was running on this many lost peers is assumed to be the cause and is abandoned."""
 FINAL_KINDS: Final = frozenset({"killed", "unloadable", "unencodable"})
 """Error kinds that a retry would only repeat."""
+DISCARDED: Final = "discarded"
+"""The error kind of a program's attempt that does not count. Whoever reports it also limits the repeats."""
 
 
 class Retries:

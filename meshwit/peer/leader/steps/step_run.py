@@ -26,7 +26,7 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.time_left import TimeLeft
 from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
-from meshwit.peer.leader.steps.retries import Retries
+from meshwit.peer.leader.steps.retries import DISCARDED, Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import LoanTerms
 from meshwit.peer.sched.config import SchedulerConfig
@@ -118,7 +118,7 @@ class StepRun:
         self.given_to: set[PeerId] = set()
         self.begun_on: set[PeerId] = set()
         self.memory_of: dict[PeerId, int] = {}
-        self._too_small: dict[int, Set[PeerId]] = {}
+        self._unfit_now: dict[int, Set[PeerId]] = {}
         self.done_by: dict[PeerId, int] = {}
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
@@ -309,7 +309,7 @@ class StepRun:
             effects += self.scheduler.failed(peer, postponed, True, now)
         if retried:
             effects += self.scheduler.try_elsewhere(peer, retried, self._unfit, now)
-            self._too_small.clear()
+            self._unfit_now.clear()
         if final:
             effects += self.scheduler.failed(peer, final, False, now)
             self._give_up(final, faults)
@@ -317,6 +317,9 @@ class StepRun:
 
     def _should_retry(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
         """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
+        if fault.kind == DISCARDED and fault.worker < 0:  # only the leader's own faults have no worker
+            self._unfit_now[number] = self.workers.keys() - {self.judge} if self.judge in self.workers else set()
+            return True
         # even during a duplicate run, or two peers would pass it back and forth
         self._attribution.failed(number, peer, fault)
         if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
@@ -340,11 +343,11 @@ class StepRun:
         unfit = {each for each in self.workers if self.memory_of.get(each, 0) <= had * LARGER_MEMORY_RATIO}
         unfit |= self._attribution.tried(number) | self.lenders.keys()
         if self.scheduler.has_other(unfit):
-            self._too_small[number] = unfit
-        return number in self._too_small
+            self._unfit_now[number] = unfit
+        return number in self._unfit_now
 
     def _unfit(self, number: int) -> Set[PeerId]:
-        unfit = self._too_small.get(number) or self._attribution.unfit(number, self.workers.keys())
+        unfit = self._unfit_now.get(number) or self._attribution.unfit(number, self.workers.keys())
         return unfit | self.lenders.keys()
 
     def _give_up(self, numbers: Iterable[int], faults: dict[int, TaskFault]) -> None:

@@ -21,7 +21,9 @@ from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError, Part
 from meshwit.programs.messages import RunReply, unpack
-from meshwit.workspace.entries import Content, EntryKind, StoredContent, content_size
+from meshwit.workspace.entries import Content, EntryKind, PathEntry, StoredContent, content_size
+from meshwit.workspace.paths import is_bytecode
+from meshwit.workspace.validation import Attempt, check_findings
 
 if TYPE_CHECKING:
     import numpy as np
@@ -124,7 +126,7 @@ class RunComparison(ValueComparison):
         """Standard output, each changed path, and the parts of a script's value."""
         reply, contents, row = _read_run(value)
         changes = {
-            _path_part(path): (entry.kind, entry.mode & stat.S_IXUSR, contents[path])
+            _path_part(path): (entry.kind, entry.mode & stat.S_IXUSR, contents[path], _moved_from(path, entry))
             for path, entry in reply.changes.items()
         }
         return {_STDOUT: contents[None], **changes, **super().parts(row)}
@@ -144,6 +146,8 @@ def run_failure(value: Any) -> str:
         reply = _read_run(value)[0]
     except (ValueError, TypeError, LookupError, AttributeError):
         return "an invalid reply"
+    if discard := check_findings(Attempt(reply.changes, {}, reply.findings, reply.missed)):
+        return f"it {discard.detail}"
     last = reply.stderr.strip().rpartition(b"\n")[2] if isinstance(reply.stderr, bytes) else b""
     return reply.failure and f"{reply.failure}: {last.decode(errors='replace')}".removesuffix(": ")
 
@@ -154,6 +158,10 @@ def with_device(value: Any, name: str) -> Any:
         return msgspec.msgpack.encode(msgspec.structs.replace(unpack(value, RunReply), device=name)), value[1]
     mark, row, reply = value
     return mark, row | {"device": name} if isinstance(row, dict) and "device" in row else row, reply
+
+
+def _moved_from(path: bytes, entry: PathEntry) -> bytes:
+    return b"" if entry.source == path else entry.source
 
 
 def _path_part(path: bytes) -> Part:
@@ -177,6 +185,8 @@ def _read_run(value: Any) -> tuple[RunReply, dict[bytes | None, object], object]
         return blobs[content.hash] if isinstance(content, StoredContent) else content
 
     bound(reply.stderr)
+    changes = {path: entry for path, entry in reply.changes.items() if not is_bytecode(path)}
+    reply = msgspec.structs.replace(reply, changes=changes)  # only the caller's own device may return those
     contents = {None: bound(reply.stdout)} | {path: bound(entry.content) for path, entry in reply.changes.items()}
     if isinstance(row, dict):
         row = {name: type(each).__name__ if name in _OF_THE_RUN else each for name, each in row.items()}

@@ -1,0 +1,94 @@
+"""What the user learns about where runs work: at once when that becomes known, and in the summary."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+from meshwit.client.each.run_streams import RunStreams
+from meshwit.model.display_text import count_text
+from meshwit.programs.caller_folder import PreparedRun
+from meshwit.programs.messages import RunReply
+from meshwit.programs.settlement import Settlement
+from meshwit.workspace.repeats import RunCourse, RunPlace
+from meshwit.workspace.undo import KEPT_DAYS
+
+NAMES_SHOWN: Final = 3
+_SIDE_BY_SIDE: Final = "; --in-place runs them side by side, if they share no files"
+
+
+class JobNotices:
+    """The messages of one job.
+
+    Attributes:
+        leftovers: the number of files that were kept from interrupted runs.
+    """
+
+    def __init__(self, streams: RunStreams, settlement: Settlement) -> None:
+        self.leftovers = 0
+        self._streams, self._settlement = streams, settlement
+        self._has_others = streams.borrows or not streams.is_alone
+        self._announced: set[object] = set()
+        self._in_place, self._why_in_place = 0, ""
+
+    def announce_withheld(self) -> None:
+        """Say what other devices will not see."""
+        if not self._has_others:
+            return
+        with contextlib.suppress(OSError):  # each run reports it
+            names, unlisted = self._streams.folder.list_withheld()
+            if names:
+                more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
+                self._streams.warn(f"other devices get {', '.join(names[:NAMES_SHOWN])}{more} only with --with PATH")
+            if unlisted:
+                self._streams.warn(
+                    f"the folder is large: other devices see {unlisted:,} of its files only if the command or --with "
+                    "names them"
+                )
+
+    def announce_in_place(self, number: int, prepared: PreparedRun) -> None:
+        """Say when the first run stays on this device because of the paths that it names."""
+        if prepared.why_in_place and prepared.course.place is not RunPlace.IN_PLACE and self._has_others:
+            self._announce("named", f"run {number} works in place on this device: it {prepared.why_in_place}")
+
+    def announce_start(self, start: RunCourse) -> None:
+        """Say when further runs no longer go to all devices."""
+        if start.place is RunPlace.IN_PLACE:
+            where = f"in place on this device, one at a time, because a run {start.cause}{_SIDE_BY_SIDE}"
+        elif start.place is RunPlace.ALONE:
+            where = f"one at a time, because a run {start.cause}"
+        elif start.place is RunPlace.HOME and self._has_others:
+            where = f"on this device, because a run {start.cause}"
+        else:
+            return
+        self._announce(start.place, f"further runs work {where}")
+
+    def count_run(self, number: int, prepared: PreparedRun, reply: RunReply) -> None:
+        """Note where a run has ended."""
+        if reply.why_in_place:
+            message = f"runs on this device work in place, one at a time: run {number} {reply.why_in_place}"
+            self._announce("copy", message + _SIDE_BY_SIDE)
+        if why := prepared.why_in_place or reply.why_in_place:
+            self._in_place += 1
+            self._why_in_place = self._why_in_place or f"run {number} {why}"
+
+    def summarize(self) -> list[str]:
+        """The lines before the last one of a job."""
+        lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
+        for reason, count in self._settlement.policy.counts.most_common():
+            lines.append(f"{count_text(count, 'attempt')} {reason.value}, and had to be repeated")
+        if self._in_place:
+            lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
+        if self.leftovers:
+            lines.append(f"kept {count_text(self.leftovers, 'new file')} of unfinished runs, possibly incomplete")
+        if destination.kept_files:
+            lines.append(
+                f"{count_text(destination.kept_files, 'file')} replaced or deleted; "
+                f"for {KEPT_DAYS} days, this reverses the job: meshwit undo {destination.job}"
+            )
+        return lines
+
+    def _announce(self, kind: object, message: str) -> None:
+        if kind not in self._announced:
+            self._announced.add(kind)
+            self._streams.warn(message)

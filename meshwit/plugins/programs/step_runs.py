@@ -1,0 +1,93 @@
+"""The calls of `Program.Run` in one Grid step, at the leader: prepares their attempts, and settles the replies."""
+
+from __future__ import annotations
+
+import os
+import uuid
+from collections.abc import Callable
+from functools import cached_property
+from typing import Any
+
+from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import is_outsider
+from meshwit.plugins.context import Context
+from meshwit.plugins.programs.script_runs import ScriptRun, report_run
+from meshwit.programs.caller_folder import CallerFolder, PreparedRun
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.settlement import Settlement
+from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.repeats import RunCourse, RunPlace
+
+
+class StepRuns:
+    """The runs of one step.
+
+    Args:
+        arguments_of: the arguments of an item's call.
+
+    Attributes:
+        has_home: the leader's device is among the step's workers.
+    """
+
+    def __init__(self, context: Context, arguments_of: Callable[[Any], list[Any]]) -> None:
+        self.has_home = True
+        self._context, self._arguments_of = context, arguments_of
+        self._attempts: dict[tuple[int, PeerId], tuple[ScriptRun, PreparedRun]] = {}
+        self._courses: dict[int, RunCourse] = {}
+        self._others: dict[PeerId, str] = {}
+        """The devices that still get runs, with the name in their replies."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a run is under way."""
+        return bool(self._attempts or self._courses)
+
+    @cached_property
+    def _folder(self) -> CallerFolder:
+        variables = {name: value for name, value in os.environ.items() if name in ("HOME", "LANG", "LC_ALL", "PATH")}
+        return CallerFolder(self._context.resolve("."), self._context.blobs, variables)
+
+    @cached_property
+    def _settlement(self) -> Settlement:
+        return Settlement(self._folder, self._context.job or self._folder.token, "Program.Run")
+
+    def prepare(self, number: int, item: Any, peer: PeerId, *, is_home: bool, is_own: bool) -> object:
+        """The request for an item's program, or the message with which the item fails on that peer."""
+        try:
+            course = self._courses.get(number, self._settlement.policy.start)
+            if not is_home:
+                self._others.setdefault(peer, "")
+                if self.has_home and course.place > RunPlace.ANYWHERE:
+                    return "the run needs the caller's device"
+            call = ScriptRun(*self._arguments_of(item))
+            audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
+            prepared = call.prepare(self._folder, course, audience)
+            self._attempts[number, peer] = call, prepared
+            return "the run needs the caller's device" if is_outsider(peer) and prepared.in_place else prepared.packed
+        except Exception as reason:
+            return str(reason)
+
+    def finish(self, number: int, peer: PeerId, reply: object) -> str:
+        """Apply the changes of an item's program, or return why it must be repeated. Raises ValueError."""
+        call, prepared = self._attempts.pop((number, peer))
+        if peer in self._others and not self._others[peer]:
+            self._others[peer] = unpack(reply, RunReply).device
+        self._settlement.policy.has_home = self.has_home
+        outcome = self._settlement.settle(prepared, reply, uuid.uuid4().hex[:6])
+        if isinstance(outcome, RunCourse):
+            self._courses[number] = outcome
+            return outcome.cause
+        self._courses.pop(number, None)
+        report_run(call, prepared, outcome, self._context)
+        return ""
+
+    def take_unfit(self) -> list[tuple[PeerId, str]]:
+        """The devices that should get no further runs of the step, each with the reason."""
+        if not self._others:
+            return []
+        start, left_out = self._settlement.policy.start, self._settlement.policy.left_out
+        for_all = f"a run {start.cause}" if self.has_home and start.place > RunPlace.ANYWHERE else ""
+        unfit = [(peer, reason) for peer, name in self._others.items() if (reason := left_out.get(name, for_all))]
+        for peer, _ in unfit:
+            del self._others[peer]
+        return [(peer, f"cannot run these programs: {reason}") for peer, reason in unfit]

@@ -1,0 +1,81 @@
+"""Notices when a run needs a program that its caller has and its device lacks.
+
+A pipeline or a script can hide that failure behind exit code 0. So each such program gets a stub at the end of the
+PATH, which records that it was started.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from meshwit.programs.shell_syntax import quote
+from meshwit.workspace.paths import remove_tree, shown
+
+_NOT_FOUND: Final = re.compile(rb"(?m)^\S+: (?:line )?\d+: ([\w.+-]+): (?:command )?not found$")
+_NAME: Final = re.compile(rb"\w[\w.+-]*")
+_STUBS_MAX: Final = 20_000
+
+
+def list_programs(search_path: str | None) -> set[bytes]:
+    """The names in the folders of a PATH."""
+    names: set[bytes] = set()
+    for folder in (search_path or os.defpath).split(os.pathsep):
+        with contextlib.suppress(OSError):
+            names.update(os.listdir(os.fsencode(folder)) if os.path.isabs(folder) else ())
+    return names
+
+
+def select_installed(names: Iterable[str], search_path: str | None) -> list[str]:
+    """Those of these programs that this device has."""
+    return [name for name in names if _NAME.fullmatch(os.fsencode(name)) and shutil.which(name, path=search_path)]
+
+
+def find_reported(stderr: bytes, search_path: str | None) -> list[str]:
+    """The programs of this device that a shell on another one has reported as not found."""
+    return select_installed(dict.fromkeys(map(shown, _NOT_FOUND.findall(stderr))), search_path)
+
+
+class ProgramStubs:
+    """The stubs of one workspace, in its `private` folder. Methods raise OSError."""
+
+    def __init__(self, private: Path) -> None:
+        self.private = private
+        self._folder, self._log = private / "programs", private / "missing-programs"
+        self._made_for: tuple[bytes, str] | None = None
+
+    def extend(self, search_path: str, caller_programs: bytes) -> str:
+        """The PATH for a run."""
+        if not caller_programs or os.sep != "/":
+            return search_path
+        if (caller_programs, search_path) != self._made_for:
+            remove_tree(self._folder)
+            missing = set(filter(_NAME.fullmatch, caller_programs.split(b"/"))) - list_programs(search_path)
+            if missing:
+                self._make(sorted(missing)[:_STUBS_MAX])
+            self._made_for = caller_programs, search_path
+        return f"{search_path}{os.pathsep}{self._folder}" if self._folder.exists() else search_path
+
+    def take_started(self) -> list[str]:
+        """The stubs that have run since the last call."""
+        if not self._log.exists():
+            return []
+        names = self._log.read_bytes()[:10_000].split()
+        self._log.unlink()
+        return list(dict.fromkeys(map(shown, names)))
+
+    def _make(self, names: Iterable[bytes]) -> None:
+        self._folder.mkdir()
+        script = (
+            f'#!/bin/sh\necho "${{0##*/}}" >> {quote(str(self._log))}\necho "${{0##*/}}: not found" >&2\nexit 127\n'
+        )
+        (stub := self._folder / ".stub").write_bytes(os.fsencode(script))
+        stub.chmod(0o700)
+        for name in names:
+            with contextlib.suppress(FileExistsError):
+                (self._folder / os.fsdecode(name)).symlink_to(stub.name)

@@ -1,0 +1,177 @@
+"""The caller's side of runs, after they end: applies a reply, or says how the run is repeated."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import ChainMap
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.programs.caller_folder import CallerFolder, PreparedRun
+from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.missing_programs import find_reported
+from meshwit.workspace.destination import AppliedAttempt, CompletionRecord, Destination
+from meshwit.workspace.entries import ABSENT_ENTRY, Content, EntryKind, Findings, PathEntry, content_size, open_content
+from meshwit.workspace.paths import below, shown, status_of
+from meshwit.workspace.repeats import FileUse, RepeatPolicy, RunCourse, RunPlace
+from meshwit.workspace.validation import (
+    Attempt,
+    Discard,
+    DiscardReason,
+    FileAction,
+    check_findings,
+    find_unexplained_deletion,
+)
+
+NOT_APPLIED: Final = "its changes were not applied"
+_STDERR_BYTES: Final = 64 * 1024
+_REMEDIES: Final = {
+    DiscardReason.UNSENT: "; send that with --with",
+    DiscardReason.OUTSIDE: "; use --in-place",
+    DiscardReason.SPECIAL: "; use --in-place",
+}
+
+
+class SettledRun(NamedTuple):
+    """A run whose attempt counts, or that has failed for good. `written` are the files that it left."""
+
+    reply: RunReply
+    warnings: Sequence[ActivityWarning] = ()
+    written: frozenset[bytes] = frozenset()
+    is_applied: bool = True
+
+
+class Settlement:
+    """Ends the attempts of one job, one at a time.
+
+    Attributes:
+        policy: what has been learned about the job.
+    """
+
+    def __init__(self, folder: CallerFolder, job: str, title: str = "", *, allows_repeats: bool = True) -> None:
+        self.destination = Destination(folder.folder, folder.store, job, title)
+        self.policy = RepeatPolicy(folder.may_send, allows_repeats=allows_repeats)
+        self._folder = folder
+        self._reserved: set[bytes] = set()
+        """Shared files that runs change in place, which no copy can be validated against."""
+
+    def settle(
+        self,
+        run: PreparedRun,
+        packed: Any,
+        label: str,
+        record: Callable[[RunReply], CompletionRecord] = lambda _: CompletionRecord(),
+    ) -> SettledRun | RunCourse:
+        """Handle a reply; call it once per attempt. Unless a course is returned, the result has been recorded.
+
+        Raises:
+            OSError: it cannot be recorded.
+        """
+        try:
+            reply = unpack(packed, RunReply)
+        except ValueError as reason:
+            reply = RunReply().failed(str(reason))
+        try:
+            outcome = self._settle(run, reply, label, record)
+        except OSError as reason:
+            outcome = f"{NOT_APPLIED}: {reason.strerror or reason}"
+        if isinstance(outcome, str):
+            record(reply := reply.failed(outcome)).write()
+            return SettledRun(reply, is_applied=False)
+        return outcome
+
+    def keep_leftovers(self, packed: Any) -> int:
+        """Add the new files of interrupted runs to the folder. Returns their number. Raises OSError and ValueError."""
+        changes = {
+            path: change
+            for path, change in unpack(packed, RunReply).changes.items()
+            if change.kind is EntryKind.FILE and status_of(below(self._folder.folder, path)) is None
+        }
+        outcome = self.destination.apply(Attempt(changes, {}, is_finished=False), "interrupted")
+        return len(outcome.approval.actions) if isinstance(outcome, AppliedAttempt) else 0
+
+    def _settle(
+        self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord]
+    ) -> SettledRun | RunCourse | str:
+        policy, attempt = self.policy, self._describe(run, reply)
+        failure = self._identify_failure(run, reply)
+        summary = msgspec.structs.replace(
+            reply, changes={path: PathEntry(change.kind) for path, change in reply.changes.items()}, findings=Findings()
+        )
+        is_doubtful = not (attempt.is_home and not attempt.findings.is_approximate) and not reply.timed_out
+        outcome: AppliedAttempt | Discard
+        if failure is not None and is_doubtful and policy.must_check(failure):
+            outcome = check_findings(attempt) or Discard(
+                DiscardReason.FAILURE, f"failed on {reply.device} ({reply.failure})"
+            )
+        elif reserved := sorted(self._reserved & attempt.changes.keys()):
+            outcome = Discard(DiscardReason.CONFLICT, f"changed {shown(reserved[0])}, as other runs do", reserved)
+        else:
+            try:
+                outcome = self.destination.apply(attempt, label, record(summary))
+            except FileNotFoundError as reason:  # another device may name a blob that it never sent
+                outcome = Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
+        if isinstance(outcome, Discard):
+            if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
+                return f"{NOT_APPLIED}: it {outcome.detail}{_REMEDIES.get(outcome.reason, '')}"
+            if outcome.reason is DiscardReason.CONFLICT:
+                self._folder.refresh()
+                self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
+            return course
+        policy.accept(run.course, attempt, outcome.approval, reply.device, failure)
+        if run.course.place >= RunPlace.ALONE:
+            self._folder.refresh()
+        written = frozenset(path for path, action in outcome.approval.actions.items() if action is FileAction.PUT)
+        return SettledRun(summary, self._list_warnings(reply, attempt, outcome), written)
+
+    def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:
+        is_home, findings, policy = run.is_pinned or reply.proof == self._folder.secret, reply.findings, self.policy
+        if not is_home:
+            programs = findings.programs or find_reported(self._read_end(reply.stderr), self._folder.search_path)
+            findings = msgspec.structs.replace(findings, programs=programs, seen={})
+        return Attempt(
+            changes=reply.changes,
+            seen=ChainMap(findings.seen, dict.fromkeys(run.append_only, ABSENT_ENTRY)) if is_home else run.seen,
+            findings=findings,
+            missed=reply.missed,
+            is_home=is_home,
+            is_finished=not (reply.timed_out or reply.signal),
+            checks_deletions=not is_home and policy.has_home,
+            append_only=run.append_only,
+            appended=policy.files_with(FileUse.APPEND),
+            overwritten=run.overwritten | policy.files_with(FileUse.OVERWRITE),
+            earlier=run.course.contested,
+            replaceable=run.course.replaceable,
+        )
+
+    def _identify_failure(self, run: PreparedRun, reply: RunReply) -> Hashable:
+        """Equal for runs that fail in the same way on different inputs; None for a success."""
+        if not reply.failure:
+            return None
+        line = self._read_end(reply.stderr).strip().rpartition(b"\n")[2][-500:]
+        for value in run.values[:100]:
+            line = line.replace(os.fsencode(value), b"")
+        return reply.status, reply.error, re.sub(rb"\d+", b"", line)
+
+    def _read_end(self, content: Content) -> bytes:
+        try:
+            with open_content(content, self._folder.store) as file:
+                file.seek(max(0, content_size(content) - _STDERR_BYTES))
+                return file.read(_STDERR_BYTES)
+        except OSError:
+            return b""
+
+    def _list_warnings(self, reply: RunReply, attempt: Attempt, applied: AppliedAttempt) -> list[ActivityWarning]:
+        warnings = [ActivityWarning("file-conflict", conflict) for conflict in applied.conflicts]
+        if not attempt.is_home and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
+            message = f"it deleted {shown(deleted)} and left no file of a similar name; `meshwit undo` restores it"
+            warnings.append(ActivityWarning("file-deleted", message))
+        for path in attempt.findings.with_copy_path[:1]:
+            warnings.append(ActivityWarning("copy-path", f"{shown(path)} contains the path of a temporary copy"))
+        if reply.left_processes:
+            warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
+        return warnings

@@ -1,0 +1,57 @@
+"""Copies that share their blocks with the original, and the attributes that plain copying loses."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+from typing import Final
+
+from meshwit.lazy import lazy_module
+
+_ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
+_FICLONE: Final = 0x40049409
+
+
+def clone_file(original: int, copy: Path) -> bool:
+    """Copy an open file at no cost, as APFS, Btrfs and XFS can. Returns False, and creates nothing, if not."""
+    if sys.platform == "darwin":
+        at_working_directory = -2
+        return bool(_ctypes.CDLL(None).fclonefileat(original, at_working_directory, os.fsencode(copy), 0) == 0)
+    if sys.platform == "linux":
+        with copy.open("xb") as file, contextlib.suppress(OSError):
+            _fcntl.ioctl(file.fileno(), _FICLONE, original)
+            return True
+        copy.unlink()
+    return False
+
+
+def copy_ownership(original: Path, copy: Path | int) -> None:
+    """Give a file the owner, group and extended attributes of another, as far as this user may."""
+    if sys.platform != "win32":
+        with contextlib.suppress(OSError):
+            status = original.stat()
+            os.chown(copy, status.st_uid if os.getuid() == 0 else -1, status.st_gid)
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):
+            for name in os.listxattr(original):
+                with contextlib.suppress(OSError):
+                    os.setxattr(copy, name, os.getxattr(original, name))
+
+
+def read_ownership(file: Path | int) -> tuple[object, ...]:
+    """What `copy_ownership` copies, for comparison. Raises OSError."""
+    status, attributes = os.stat(file), []
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):
+            attributes = [(name, os.getxattr(file, name)) for name in sorted(os.listxattr(file))]
+    return status.st_uid, status.st_gid, status.st_mode & 0o7000, *attributes
+
+
+def link_to(original: Path, name: Path, *, is_folder: bool) -> None:
+    """Make a symbolic link; on Windows, where that needs a privilege, a junction for a folder. Raises OSError."""
+    if sys.platform == "win32" and is_folder:
+        lazy_module("_winapi").CreateJunction(str(original), str(name))
+    else:
+        name.symlink_to(original)

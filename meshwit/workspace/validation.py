@@ -1,0 +1,351 @@
+"""Decides whether an attempt counts, and what each of its changes does to the caller's folder. Core.
+
+A job gives the result of running its tasks on the caller's device, one at a time, in some order. Tasks run in private
+copies, so an attempt counts only if it would have done the same in the folder as that is now. Otherwise it is
+discarded whole, and `repeats` decides where it runs again.
+
+Independent runs must not conflict. So appends are merged, and a file that runs overwrite without reading it is kept in
+all versions. A copy does not show whether a run would have read a file that did not exist yet. The first such collision
+is therefore a conflict, and its repeat reveals how the job uses that file.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Container, Mapping, Sequence
+from typing import NamedTuple
+
+from meshwit.workspace.entries import ABSENT_ENTRY, Content, Entries, EntryKind, Findings, PathEntry
+from meshwit.workspace.paths import is_bytecode, parents, shown
+
+
+class DiscardReason(enum.Enum):
+    """Why an attempt does not count. The values complete "it ..." in a summary."""
+
+    UNSENT = "used a file that was not sent"
+    OUTSIDE = "used a path outside the folder"
+    PROGRAM = "lacked a program"
+    CONFLICT = "used a file that changed meanwhile"
+    DELETION = "deleted a file on another device"
+    SPECIAL = "made a change that only works in place"
+    FAILURE = "failed in a way that had to be checked here"
+    UNUSABLE = "returned changes that could not be applied"
+
+
+class Discard(NamedTuple):
+    """The verdict on an invalid attempt. `detail` completes "it ..."; `paths` are the files concerned."""
+
+    reason: DiscardReason
+    detail: str
+    paths: Sequence[bytes] = ()
+
+
+class FileAction(enum.Enum):
+    """What is done with one change. Changes without an action are already in effect, or are dropped."""
+
+    PUT = enum.auto()
+    MOVE = enum.auto()
+    APPEND = enum.auto()
+    KEEP_BOTH = enum.auto()
+    SET_ATTRIBUTES = enum.auto()
+    DELETE = enum.auto()
+
+
+class Approval(NamedTuple):
+    """The verdict on a valid attempt. `overwritten` are the files whose old content did not matter to it."""
+
+    actions: dict[bytes, FileAction]
+    overwritten: set[bytes]
+
+
+class Attempt(NamedTuple):
+    """One execution of a task in a copy.
+
+    Attributes:
+        seen: the folder as it saw it.
+        missed: omitted paths that it tried to use, and partial folders that it listed.
+        is_home: it ran on the caller's device, which is trusted and has the whole folder.
+        is_finished: false after a timeout, a crash or an interruption. Then it only adds to the folder.
+        checks_deletions: it could have moved files out of its copy unnoticed.
+        keeps_conflicts: it cannot be repeated, so both versions of a conflicting file are kept.
+        append_only: files that it only appends to.
+        appended: files that other runs of the job were seen to append to.
+        overwritten: files whose absence is known not to matter to it.
+        earlier: what its discarded attempt wrote to the files that conflicted.
+        replaceable: files that earlier tries of the same task left.
+    """
+
+    changes: Entries
+    seen: Mapping[bytes, PathEntry]
+    findings: Findings = Findings()
+    missed: Sequence[bytes] = ()
+    is_home: bool = False
+    is_finished: bool = True
+    checks_deletions: bool = False
+    keeps_conflicts: bool = False
+    append_only: Container[bytes] = ()
+    appended: Container[bytes] = ()
+    overwritten: Container[bytes] = ()
+    earlier: Mapping[bytes, Content | None] = {}
+    replaceable: Container[bytes] = ()
+
+    @property
+    def paths(self) -> set[bytes]:
+        """The paths whose current state `validate` needs."""
+        changed = {part for path in self.changes for part in (*parents(path), path)}
+        return changed | {path for path in self.findings.read or () if path in self.seen} if changed else changed
+
+
+class CurrentPath(NamedTuple):
+    """One path of the caller's folder, now.
+
+    Attributes:
+        listed_as: its spelling in the folder, if the disk also finds it under this one.
+        has_result: the file already has the content that the attempt produced.
+        has_other_names: it has hard links.
+        is_from_job: a concurrent task of the job wrote it.
+    """
+
+    entry: PathEntry = ABSENT_ENTRY
+    listed_as: bytes = b""
+    has_result: bool = False
+    has_other_names: bool = False
+    is_from_job: bool = False
+
+
+def check_findings(attempt: Attempt) -> Discard | None:
+    """The part of `validate` that does not depend on the folder."""
+    findings = attempt.findings
+    if findings.programs:
+        return Discard(DiscardReason.PROGRAM, f"lacked the program {findings.programs[0]}")
+    if findings.outside:
+        return Discard(DiscardReason.OUTSIDE, f"used {shown(findings.outside)} outside its copy of the folder")
+    if attempt.missed:
+        path = min(attempt.missed)
+        is_folder = path == b"." or attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FOLDER
+        detail = f"listed the folder {shown(path)}, which was not sent whole" if is_folder else _describe_unsent(path)
+        return Discard(DiscardReason.UNSENT, detail, attempt.missed)
+    if findings.special:
+        return Discard(DiscardReason.SPECIAL, findings.special)
+    if attempt.checks_deletions and attempt.is_finished and (lost := find_unexplained_deletion(attempt)):
+        return Discard(DiscardReason.DELETION, f"deleted {shown(lost)} and left no file of a similar name", [lost])
+    return None
+
+
+def validate(attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> Approval | Discard:
+    """Judge an attempt, given the state of its `paths`."""
+    return check_findings(attempt) or _Validation(attempt, current).run()
+
+
+def find_unexplained_deletion(attempt: Attempt) -> bytes:
+    """A deleted file after which no output is named, so that it may have been moved out of sight; or empty."""
+    sources = {change.source for change in attempt.changes.values()}
+    outputs = b"/".join(path for path, change in attempt.changes.items() if change.kind is EntryKind.FILE)
+    stems = {_stem(part) for part in outputs.split(b"/")}
+    for path, change in attempt.changes.items():
+        was_file = attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
+        is_deleted = change.kind is EntryKind.ABSENT and was_file and path not in sources
+        if is_deleted and not any(_stem(part) in stems for part in path.split(b"/")):
+            return path
+    return b""
+
+
+def _stem(name: bytes) -> bytes:
+    return name[:1] + name[1:].partition(b".")[0]
+
+
+def _describe_unsent(path: bytes) -> str:
+    return f"used {shown(path)}, which was not sent"
+
+
+class _InvalidError(Exception):
+    def __init__(self, reason: DiscardReason, detail: str, paths: Sequence[bytes] = ()) -> None:
+        self.discard = Discard(reason, detail, paths)
+
+
+class _Validation:
+    def __init__(self, attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> None:
+        self._attempt, self._current = attempt, current
+        self._read: Collection[bytes] | None = None if attempt.findings.read is None else set(attempt.findings.read)
+        self._read_back = set(attempt.findings.read_back)
+        self._conflicts: list[bytes] = []
+        self._overwritten: set[bytes] = set()
+        self._moves = {
+            path: change.source for path, change in attempt.changes.items() if change.source not in (b"", path)
+        }
+        if not attempt.is_finished:  # a half-done run replaces nothing
+            self._moves = {
+                path: source
+                for path, source in self._moves.items()
+                if current[path].entry.kind is EntryKind.ABSENT and source in current and self._is_unchanged(source)
+            }
+        self._sources = set(self._moves.values())
+
+    def run(self) -> Approval | Discard:
+        try:
+            self._check_moves()
+            actions = {
+                path: action
+                for path, change in sorted(self._attempt.changes.items())
+                if (action := self._decide(path, change)) is not None
+            }
+        except _InvalidError as error:
+            return error.discard
+        if self._can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
+            inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
+            self._conflicts += [path for path in inputs if not self._is_unchanged(path)]
+        if self._conflicts:
+            detail = f"used {shown(self._conflicts[0])}, which changed meanwhile"
+            return Discard(DiscardReason.CONFLICT, detail, self._conflicts)
+        return Approval(actions, self._overwritten)
+
+    @property
+    def _can_repeat(self) -> bool:
+        return self._attempt.is_finished and not self._attempt.keeps_conflicts
+
+    def _check_moves(self) -> None:
+        if len(self._sources) < len(self._moves):
+            raise _InvalidError(DiscardReason.UNUSABLE, "moved one file to two places")
+        for source in self._sources:
+            if source not in self._attempt.changes or not self._was_file(source):
+                raise _InvalidError(DiscardReason.UNUSABLE, f"moved {shown(source)}, which it did not have")
+            if not self._is_unchanged(source):
+                self._conflicts.append(source)
+
+    def _decide(self, path: bytes, change: PathEntry) -> FileAction | None:
+        self._check_access(path)
+        if change.kind is EntryKind.ABSENT:
+            return self._decide_deletion(path)
+        if change.kind is EntryKind.FOLDER:
+            return self._decide_folder(path)
+        if path in self._moves:
+            return FileAction.MOVE if self._is_unchanged(path) else self._conflict(path, None)
+        if change.content is None:
+            return self._decide_attributes(path) if change.source == path else None
+        if change.kind is EntryKind.APPENDED:
+            return self._decide_append(path)
+        return self._decide_write(path, change)
+
+    def _check_access(self, path: bytes) -> None:
+        """Keep another device away from what it was not sent, and everyone from writing through links."""
+        attempt, listed_as = self._attempt, self._current[path].listed_as
+        if listed_as in attempt.changes and not self._is_respelled(path):
+            raise _InvalidError(DiscardReason.SPECIAL, f"changed {shown(path)} and {shown(listed_as)}, one file here")
+        if is_bytecode(path) and not attempt.is_home:
+            raise _InvalidError(DiscardReason.UNUSABLE, f"returned {shown(path)}, which Python would run")
+        seen = self._seen(path)
+        if seen.kind is EntryKind.OMITTED and not (attempt.is_home and seen.is_file):
+            raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(path), [path])
+        for parent in parents(path):
+            now, change = self._now(parent), attempt.changes.get(parent)
+            if change and change.kind is not EntryKind.FOLDER and attempt.changes[path].kind is not EntryKind.ABSENT:
+                raise _InvalidError(DiscardReason.UNUSABLE, f"wrote below {shown(parent)}, which is not a folder")
+            if now.kind not in (EntryKind.FOLDER, EntryKind.ABSENT) and not (change and self._is_unchanged(parent)):
+                raise _InvalidError(DiscardReason.SPECIAL, f"wrote below {shown(parent)}, which is not a folder here")
+            is_hidden = parent.rpartition(b"/")[2].startswith(b".") and now.kind is EntryKind.FOLDER
+            is_sent = self._seen(parent).kind is EntryKind.FOLDER and not self._seen(parent).is_partial
+            if is_hidden and not (attempt.is_home or is_sent or self._current[parent].is_from_job):
+                raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(parent), [parent])
+
+    def _decide_deletion(self, path: bytes) -> FileAction | None:
+        if path in self._sources or not self._attempt.is_finished:
+            return None
+        if self._seen(path).kind is EntryKind.FOLDER and self._now(path).kind is EntryKind.ABSENT:
+            return None
+        if not self._is_unchanged(path):
+            return None if is_bytecode(path) else self._conflict(path, None)
+        return None if self._now(path).kind is EntryKind.ABSENT else FileAction.DELETE
+
+    def _decide_folder(self, path: bytes) -> FileAction | None:
+        now = self._now(path)
+        if now.kind is EntryKind.FOLDER:
+            is_known = self._seen(path).kind is EntryKind.FOLDER and self._attempt.is_finished
+            return FileAction.SET_ATTRIBUTES if is_known else None
+        if now.kind is EntryKind.ABSENT or (self._is_unchanged(path) and self._attempt.is_finished):
+            return FileAction.PUT
+        raise _InvalidError(DiscardReason.CONFLICT, f"made the folder {shown(path)}, where a file is now", [path])
+
+    def _decide_attributes(self, path: bytes) -> FileAction | None:
+        if not (self._was_file(path) and self._attempt.is_finished):
+            return None
+        if self._is_unchanged(path) or (self._is_unread(path) and self._now(path).kind is EntryKind.FILE):
+            return FileAction.SET_ATTRIBUTES
+        return self._conflict(path, None)
+
+    def _decide_append(self, path: bytes) -> FileAction | None:
+        seen, now = self._seen(path), self._now(path)
+        if self._is_unchanged(path):
+            return FileAction.PUT if now.kind is EntryKind.ABSENT else FileAction.APPEND
+        if now.kind is EntryKind.FILE:
+            is_read = self._read is not None and path in self._read
+            if path in self._attempt.append_only and path in self._attempt.seen and not is_read:
+                return FileAction.APPEND
+            # Equal additions can also be one overwrite with a longer version of the old content.
+            is_distinct = not self._current[path].has_result or path in self._attempt.appended
+            if self._is_unread(path) and is_distinct and now.size >= seen.size:
+                return FileAction.APPEND
+        return self._conflict(path, FileAction.KEEP_BOTH)
+
+    def _decide_write(self, path: bytes, change: PathEntry) -> FileAction | None:
+        attempt, current, now = self._attempt, self._current[path], self._now(path)
+        is_overwrite = self._is_overwrite(path, change)
+        if is_overwrite:
+            self._overwritten.add(path)
+        if path in self._sources or (now.kind is EntryKind.ABSENT and (is_overwrite or self._is_unchanged(path))):
+            return FileAction.PUT
+        if self._is_unchanged(path):
+            if path in attempt.replaceable or (attempt.is_finished and not (is_overwrite and current.is_from_job)):
+                if current.has_other_names and change.source == path:
+                    raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which has hard links")
+                return FileAction.PUT
+        elif is_bytecode(path) or (current.has_result and not now.size):
+            return None
+        elif not is_overwrite and self._can_repeat:
+            return self._conflict(path, None)
+        return None if current.has_result else FileAction.KEEP_BOTH
+
+    def _is_overwrite(self, path: bytes, change: PathEntry) -> bool:
+        """True if the run would have written the same, whatever the file had held."""
+        attempt = self._attempt
+        if self._is_unread(path):
+            return True
+        if path in attempt.earlier:
+            return attempt.earlier[path] == change.content and (self._read is None or path in self._read_back)
+        is_new = self._seen(path).kind is EntryKind.ABSENT
+        return path in attempt.overwritten and (is_new or self._read is None or path in self._read_back)
+
+    def _conflict(self, path: bytes, otherwise: FileAction | None) -> FileAction | None:
+        if self._can_repeat:
+            self._conflicts.append(path)
+        return otherwise
+
+    def _removes_content(self, path: bytes, action: FileAction) -> bool:
+        is_file = self._now(path).kind is EntryKind.FILE
+        return is_file and action in (FileAction.DELETE, FileAction.PUT, FileAction.MOVE) and not is_bytecode(path)
+
+    def _is_unread(self, path: bytes) -> bool:
+        """True if the run had content at this path, and did not look at it."""
+        return self._read is not None and path not in self._read and self._was_file(path) and self._seen(path).size > 0
+
+    def _was_file(self, path: bytes) -> bool:
+        seen = self._seen(path)
+        return seen.kind is EntryKind.FILE or (seen.is_file and self._attempt.is_home)
+
+    def _is_respelled(self, path: bytes) -> bool:
+        """True if the path exists only as another spelling of one that the attempt removed."""
+        other = self._attempt.changes.get(self._current[path].listed_as)
+        return other is not None and other.kind is EntryKind.ABSENT
+
+    def _seen(self, path: bytes) -> PathEntry:
+        return ABSENT_ENTRY if self._is_respelled(path) else self._attempt.seen.get(path, ABSENT_ENTRY)
+
+    def _now(self, path: bytes) -> PathEntry:
+        return ABSENT_ENTRY if self._is_respelled(path) else self._current[path].entry
+
+    def _is_unchanged(self, path: bytes) -> bool:
+        seen, now = self._seen(path), self._now(path)
+        kind = EntryKind.FILE if seen.is_file else seen.kind
+        if kind is not now.kind or kind in (EntryKind.FOLDER, EntryKind.ABSENT):
+            return kind is now.kind
+        # Windows does not store the permission to execute.
+        return (seen.size, seen.modified_ns, seen.mode & 0o666) == (now.size, now.modified_ns, now.mode & 0o666)
