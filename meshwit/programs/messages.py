@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import msgspec
 
 from meshwit.blob import Blob, BlobSource
-from meshwit.workspace.entries import Content, Entries, Findings, StoredContent
+from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
 
 T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
@@ -96,7 +96,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     missed: list[bytes] = []
     left_processes: bool = False
     timed_out: bool = False
-    findings: Findings = Findings()
+    findings: CopyFindings = CopyFindings()
     proof: str = ""
     why_in_place: str = ""
 

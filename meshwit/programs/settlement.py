@@ -15,7 +15,15 @@ from meshwit.programs.caller_folder import CallerFolder, PreparedRun
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.workspace.destination import AppliedAttempt, CompletionRecord, Destination
-from meshwit.workspace.entries import ABSENT_ENTRY, Content, EntryKind, Findings, PathEntry, content_size, open_content
+from meshwit.workspace.entries import (
+    ABSENT_ENTRY,
+    Content,
+    CopyFindings,
+    EntryKind,
+    PathEntry,
+    content_size,
+    open_content,
+)
 from meshwit.workspace.paths import below, shown, status_of
 from meshwit.workspace.repeats import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.validation import (
@@ -100,7 +108,9 @@ class Settlement:
         policy, attempt = self.policy, self._describe(run, reply)
         failure = self._identify_failure(run, reply)
         summary = msgspec.structs.replace(
-            reply, changes={path: PathEntry(change.kind) for path, change in reply.changes.items()}, findings=Findings()
+            reply,
+            changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
+            findings=CopyFindings(),
         )
         is_doubtful = not (attempt.is_home and not attempt.findings.is_approximate) and not reply.timed_out
         outcome: AppliedAttempt | Discard

@@ -89,7 +89,7 @@ class Workspace:
 
         Args:
             source: the original, if it is on this device.
-            is_validated: the caller wants `Findings`, and understands moves.
+            is_validated: the caller wants `CopyFindings`, and understands moves.
 
         Raises:
             OSError, ValueError: the disk is full, or a name is invalid here.

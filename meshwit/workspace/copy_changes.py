@@ -18,7 +18,7 @@ import msgspec
 
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import read_ownership
-from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, Entries, EntryKind, Findings, PathEntry
+from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import CACHE_FOLDER, have_same_start, is_bytecode, parents, remove_tree, shown
 from meshwit.workspace.placeholders import OLD_ACCESS_NS, AccessRecording, Placeholders, reset_access_time
 
@@ -45,7 +45,7 @@ class CopyChanges(NamedTuple):
 
     changes: Entries
     missed: list[bytes]
-    findings: Findings
+    findings: CopyFindings
 
 
 def stamp_of(status: os.stat_result) -> tuple[int, ...]:
@@ -311,11 +311,11 @@ class ChangeFinder:
     def _original_times(self) -> set[int]:
         return {laid.entry.modified_ns for laid in self._placed.values()}
 
-    def _summarize(self, changes: Entries) -> Findings:
+    def _summarize(self, changes: Entries) -> CopyFindings:
         has_reads = bool(self._recording and self._recording.files and changes)
         concerned = {part for path in changes for part in (*parents(path), path)}.union(self._read if changes else ())
         seen = {path: laid.entry for path in concerned if (laid := self._placed.get(path))} if self._is_home else {}
-        return Findings(
+        return CopyFindings(
             outside=self._outside,
             special=self._special,
             read=self._read if has_reads else None,

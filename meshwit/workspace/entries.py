@@ -83,7 +83,7 @@ Entries: TypeAlias = dict[bytes, PathEntry]
 ABSENT_ENTRY: Final = PathEntry(EntryKind.ABSENT)
 
 
-class Findings(msgspec.Struct, frozen=True, omit_defaults=True):
+class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a copy reveals about a run, besides its changes.
 
     Attributes:

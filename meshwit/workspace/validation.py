@@ -15,7 +15,7 @@ import enum
 from collections.abc import Collection, Container, Mapping, Sequence
 from typing import NamedTuple
 
-from meshwit.workspace.entries import ABSENT_ENTRY, Content, Entries, EntryKind, Findings, PathEntry
+from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import is_bytecode, parents, shown
 
 
@@ -77,7 +77,7 @@ class Attempt(NamedTuple):
 
     changes: Entries
     seen: Mapping[bytes, PathEntry]
-    findings: Findings = Findings()
+    findings: CopyFindings = CopyFindings()
     missed: Sequence[bytes] = ()
     is_home: bool = False
     is_finished: bool = True

@@ -64,7 +64,7 @@ def test_other_people_learn_no_more_than_names(runs):
     sent = prepared.packed[0] + b"".join(blob.read() for blob in prepared.packed[1])
     assert [word for word in (b"secret-name", b"beside", b"ignored", b"work", b"400000") if word in sent] == []
     assert prepared.seen[b"b"].size == 1
-    assert runs.start("cat $(echo B | tr B b)")().place is RunPlace.HOME  # not sent because a device asks for it
+    assert runs.start("cat $(echo B | tr A-Z a-z)")().place is RunPlace.HOME  # not sent because a device asks for it
 
 
 def test_many_inputs_do_not_displace_a_script(runs):

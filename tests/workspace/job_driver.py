@@ -1,4 +1,4 @@
-"""Runs `meshwit.each` for each line of JSON on stdin, so that a thousand jobs need one start. Works with any release."""
+"""Runs `meshwit.each` of any release for each line of JSON on stdin, so that a thousand jobs need one start."""
 
 import json
 import logging
