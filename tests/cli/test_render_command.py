@@ -48,7 +48,17 @@ def test_frames_lie_where_the_scene_puts_them_and_only_missing_ones_are_made(ble
     files[2].unlink()
     assert render(blend).stdout.split() == [str(files[2])]
     assert sorted(render(blend, "--again", "2,4").stdout.split()) == [str(files[1]), str(files[3])]
-    assert render(blend, "--frames", "1,3-4", "--samples", "2", "--percent", "50").stdout.count("\n") == 3
+    preview = render(blend, "--frames", "1,3-4", "--samples", "2", "--percent", "50")
+    assert preview.stdout.count("\n") == 3 and "replacing 3 frames of another size" in preview.stderr
+
+
+@pytest.mark.long
+def test_a_render_says_whose_frames_it_replaces(blend):
+    assert "replacing" not in render(blend, "--frames", "1-2").stderr
+    (blend.parent / "out" / "shot_003.png").write_bytes(b"made by Blender alone")
+    other = shutil.copy(blend, blend.with_name("other.blend"))
+    said = render(other, "--samples", "1").stderr
+    assert f"replacing 2 frames of another scene ({blend}" in said and "replacing 1 frame of unknown origin" in said
 
 
 @pytest.mark.long
@@ -93,7 +103,7 @@ def test_a_film_is_made_of_its_frames_and_once(blend):
     film = blend.parent / "out" / "shot_001-004.mkv"
     done = render(blend)
     assert done.stdout.split() == [str(film)], done.stderr
-    assert film.stat().st_size > 0 and not film.with_name(f".{film.name}.frames").exists()
+    assert film.stat().st_size > 0 and not list(film.parent.glob(".*.frames"))
     again = render(blend)
     assert again.stdout == "" and "already exists" in again.stderr
 

@@ -178,7 +178,8 @@ def test_borrowed_files_arrive_before_the_end_and_are_counted_when_they_have(par
 
     try:
         wait_for(lambda: job()["peers"].keys() - {partners[0].name}, "a borrowed result counts", patience_s=120)
-        assert (done := job()["done"]) < 1000
+        done = job()["done"]
+        assert done < 1000
         wait_for(lambda: len(list(tmp_path.glob("*.out"))) >= done, "all that counts is written")
     finally:
         process.send_signal(signal.SIGINT)

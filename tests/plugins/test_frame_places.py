@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.plugins.blender.frame_paths import RECORD, FramePaths, RenderedFrames
+from meshwit.plugins.blender.frame_paths import RECORD, FrameOrigin, FramePaths, RenderedFrames
 
 HOME = Path("/home/anna/shots")
 FOLDERS = ["//render/", "//..\\passes\\", "/srv/film/"]
@@ -76,3 +76,16 @@ def test_a_record_that_was_cut_off_loses_one_frame(tmp_path):
     (tmp_path / RECORD).write_bytes(content[:-3])
     RenderedFrames(tmp_path, "scene").made(frames[3])
     assert [RenderedFrames(tmp_path, "scene").is_made(frame) for frame in frames] == [True, True, False, True]
+
+
+def test_a_running_render_learns_of_a_later_one_from_the_record(tmp_path):
+    frame, early, late = tmp_path / "1.png", FrameOrigin(1.0), FrameOrigin(2.0)
+    frame.write_bytes(b"x")
+    running = RenderedFrames(tmp_path, "old")
+    running.claim(frame, early)
+    assert not running.is_superseded(frame, early)
+    RenderedFrames(tmp_path, "new").claim(frame, late)
+    assert running.is_superseded(frame, early) and not running.is_superseded(frame, late)
+    (tmp_path / RECORD).unlink()
+    RenderedFrames(tmp_path, "newest").claim(frame, FrameOrigin(3.0))
+    assert running.is_superseded(frame, late)

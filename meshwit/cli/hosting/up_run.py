@@ -16,11 +16,11 @@ from meshwit.cli.hosting.json_log import JsonLog
 from meshwit.cli.hosting.up_screens import Screen
 from meshwit.client.clusters.cluster_files import cluster_folders
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.render.awaited_frames import resume_in_background
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
+from meshwit.peer.jobs.awaited_frames import resume_in_background
 from meshwit.system import SYSTEM
 from meshwit.updates.staging import DUE_VARIABLE
 

@@ -6,6 +6,7 @@ render` without a scene to resume all such jobs.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import time
@@ -22,14 +23,15 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.job_placement import JobRequest, attach_on_mesh
 from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.arriving_frames import arriving_frames
-from meshwit.client.render.awaited_frames import FOLDER
-from meshwit.client.render.frame_making import Calls, FrameDeliveryError, RenderRun, Work
+from meshwit.client.render.frame_making import Calls, RenderRun, Work
+from meshwit.client.render.frame_saving import FrameDeliveryError
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
 from meshwit.model.parameters import named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.runtime_file import home_folder, write_private
+from meshwit.peer.jobs.awaited_frames import ENDED_FOLDER, FOLDER
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.blender.frame_lists import frame_labels
 from meshwit.plugins.blender.stored_scenes import StoredScene
@@ -88,6 +90,7 @@ class PendingRenderJob(msgspec.Struct, frozen=True):
     Attributes:
         numbers: its frames, in the order of its items.
         scene, files: hash, size and media type of each.
+        resumed_items: the items that are rendered again, if the job was resumed after it had ended.
     """
 
     id: str
@@ -95,6 +98,7 @@ class PendingRenderJob(msgspec.Struct, frozen=True):
     numbers: list[int]
     scene: tuple[str, int, str]
     files: list[tuple[str, int, str]]
+    resumed_items: list[int] | None = None
 
 
 def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int], queue: JobOptions = NO_OPTIONS) -> Calls:
@@ -150,23 +154,42 @@ def resume_renders() -> None:
         stored = StoredScene(blobs.bind(*job.scene), [blobs.bind(*each) for each in job.files])
         try:
             with Executor() as executor:
-                make = partial(_followed, job)
-                RenderRun(executor, job.work, partial(_same, stored), make, job.numbers).run()
+                work, numbers = _remaining(job)
+                RenderRun(executor, work, partial(_same, stored), partial(_followed, job), numbers).run()
         except (FrameDeliveryError, PeerError) as reason:
             console.say(f"{job.work.blend}: {reason}")
             if time.time() - kept.stat().st_mtime < KEEP_S:  # the next start tries again
                 lock.release()
                 continue
-        except CommandError as reason:  # the job has ended without some of them
+        except (CommandError, OSError) as reason:  # the job has ended without some of them
             console.say(f"{job.work.blend}: {reason}")
         _forget(kept, lock)
+
+
+def earlier_renders(work: Work) -> list[str]:
+    """The ids of this device's unfinished jobs that write some of the same files."""
+    names, found = set(work.plan.names), []
+    for kept in sorted((home_folder() / FOLDER).glob("*.json")):
+        with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError):
+            job = msgspec.json.decode(kept.read_bytes(), type=PendingRenderJob)
+            if job.work.folder == work.folder and not names.isdisjoint(job.work.plan.names):
+                found.append(job.id)
+    return found
+
+
+def _remaining(job: PendingRenderJob) -> tuple[Work, list[int] | None]:
+    """The work and the frames for a `RenderRun`. A resumed job must leave its other frames alone."""
+    if job.resumed_items is None:
+        return job.work, job.numbers
+    again = [] if job.work.cut else [number for item, number in enumerate(job.numbers) if item in job.resumed_items]
+    return msgspec.structs.replace(job.work, again=again, watched=[], follows=False), None
 
 
 def _same(stored: StoredScene) -> StoredScene:
     return stored
 
 
-def _followed(kept: PendingRenderJob, _stored: StoredScene, _numbers: Sequence[int]) -> Calls:
+def _followed(kept: PendingRenderJob, _stored: StoredScene, numbers: Sequence[int]) -> Calls:
     """The frames of a job that another command has started."""
     peer = running_peer()
     until = time.monotonic() + FIND_S
@@ -178,12 +201,19 @@ def _followed(kept: PendingRenderJob, _stored: StoredScene, _numbers: Sequence[i
             if time.monotonic() > until:
                 raise
             time.sleep(LOOK_EVERY_S)
-    yield from arriving_frames(job, kept.work, kept.numbers)
+    wanted = set(numbers)
+    yield from (frame for frame in arriving_frames(job, kept.work, kept.numbers) if frame[0] in wanted)
 
 
 def _forget(kept: Path, lock: FileLock | None) -> None:
     if lock is not None:
         lock.release()
+    ended = kept.parent.with_name(ENDED_FOLDER)
+    with contextlib.suppress(OSError):
+        write_private(ended / kept.name, kept.read_bytes())
+        for file in ended.iterdir():
+            if time.time() - file.stat().st_mtime > KEEP_S:
+                remove_file(file)
     remove_file(kept)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -11,11 +13,12 @@ from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.borrowing import NEEDS_PEER, show_plan
-from meshwit.client.render.frame_jobs import frames_of_job
-from meshwit.client.render.frame_making import RenderRun, Work
+from meshwit.client.render.frame_jobs import earlier_renders, frames_of_job
+from meshwit.client.render.frame_making import RenderRun, SceneChangedError, Work, state_of
 from meshwit.client.render.scene_finding import find_scene
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
+from meshwit.plugins.blender.frame_paths import RenderedFrames
 from meshwit.plugins.blender.scene_archive import SHOWN_MAX
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
 from meshwit.plugins.blender.version_choice import requirement
@@ -43,6 +46,7 @@ def render_scene(
         frames: empty for those of the scene.
         again: frames to render even if they exist; None for all.
     """
+    requested_at, asked = time.time(), settings
     try:
         with Executor() as executor:
             if executor.here and queue.is_scheduled:
@@ -75,9 +79,27 @@ def render_scene(
                 found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
                 f"mine and ({needed})" if runs_scripts else needed, again, every, cut, working or len(devices),
             )  # fmt: skip
+            work = _in_order(work, requested_at)
+            if queue.is_scheduled and unsaved is None:
+                work = _watching(work, found.files, requested_at, follows=bool(queue.after) and not queue.every)
             make = None if executor.here else partial(frames_of_job, work, queue=queue)
             by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
             RenderRun(executor, work, partial(found.store, by_frame), make).run()
+    except SceneChangedError as reason:
+        console.say(f"{reason.message}; reading it again")
+        render_scene(
+            file,
+            asked,
+            frames=frames,
+            again=again,
+            every=every,
+            cut=cut,
+            trust=trust,
+            fast=fast,
+            out=out,
+            ignore_missing=ignore_missing,
+            queue=msgspec.structs.replace(queue, at="", after=""),
+        )
     except PeerError as reason:
         raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
     except OSError as reason:
@@ -87,3 +109,22 @@ def render_scene(
     finally:
         if unsaved is not None:
             unsaved.unlink(missing_ok=True)
+
+
+def _in_order(work: Work, requested_at: float) -> Work:
+    """Rank a request after all that wrote to its folder, whatever their clocks, and name those that still run."""
+    for job in earlier_renders(work):
+        console.say(
+            f"the earlier render {job} still writes to {work.folder}, but will not replace the frames of this one; "
+            f"to stop it: meshwit cancel {job}"
+        )
+    return msgspec.structs.replace(work, order=max(requested_at, RenderedFrames(work.folder, "").latest_order + 0.001))
+
+
+def _watching(work: Work, files: Sequence[Path], requested_at: float, *, follows: bool) -> Work:
+    """Note the state of a scene's files. The job that it `follows` may already have changed them during reading."""
+    watched = [str(path) for path in files]
+    state = state_of(work.blend, watched)
+    if follows and any(path.stat().st_mtime >= requested_at for path in files):
+        state = ""
+    return msgspec.structs.replace(work, watched=watched, watched_state=state, follows=follows)

@@ -269,6 +269,8 @@ class FollowedJob:
         self._running = None
         if self._on_event is not None:
             running.shown.unwatch(self._on_event)
+            if self._after is None:  # the next leader has what happened while this device slept
+                self._after, self._on_event = running.shown.log.last_number, self._forward_event
         if running.leader.state is not JobState.RUNNING and not self._outcome.done():
             self._outcome.set_result(self._local.outcome(running))
 

@@ -5,15 +5,19 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from meshwit.plugins.blender.inside.file_names import BLEND_NAME
 
 RECORD: Final = ".meshwit-frames.json"
 """Stored next to the frames: the source of each, by file name. Each line is a JSON object that extends the earlier
 ones."""
+_ORIGIN: Final = "/"
+"""Before a file name in the record, for its `FrameOrigin`."""
 _FORMATS: Final = (
     "png jpe?g exr tiff? webp bmp tga hdr dpx cin jp2 j2c rgb iris "
     "mp4 m4v mkv mov avi webm mpe?g m2v dvd vob ogv ogg flv dv ts"
@@ -65,6 +69,19 @@ class FramePaths:
         return self._home / plain[2:] if plain.startswith("//") else Path(folder)
 
 
+class FrameOrigin(NamedTuple):
+    """The render that last wrote or kept a file.
+
+    Attributes:
+        order: higher for a later request; seconds since 1970, unless clocks disagree.
+        scene, size: for messages.
+    """
+
+    order: float = 0.0
+    scene: str = ""
+    size: str = ""
+
+
 class RenderedFrames:
     """Previously rendered frames in a folder, and their sources.
 
@@ -77,17 +94,63 @@ class RenderedFrames:
         self._file = folder / RECORD
         self._source = source
         self._made: dict[str, Any] = {}
-        with contextlib.suppress(OSError):
-            for line in self._file.read_bytes().splitlines():
-                with contextlib.suppress(ValueError, TypeError):  # a line that was cut off
-                    self._made |= json.loads(line)
+        self._last_line = 0, b""
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Read what other renders have added."""
+        start, known = self._last_line
+        try:
+            with self._file.open("rb") as record:
+                record.seek(start)
+                if not (data := record.read()).startswith(known):  # the folder was emptied
+                    self._made, start = {}, record.seek(0)
+                    data = record.read()
+        except OSError:
+            self._made, self._last_line = {}, (0, b"")
+            return
+        for line in data.splitlines():
+            with contextlib.suppress(ValueError, TypeError):  # a line that was cut off
+                self._made |= json.loads(line)
+        last = data.rpartition(b"\n")[2]
+        self._last_line = start + len(data) - len(last), last
 
     def is_made(self, path: Path) -> bool:
         """True if the frame exists and was rendered from the same scene and settings."""
         return self._made.get(path.name) == self._source and path.is_file()
 
+    def origin(self, name: str) -> FrameOrigin:
+        """Where the file of this name came from; empty if that is unknown."""
+        try:
+            return msgspec.convert(self._made.get(_ORIGIN + name, ()), FrameOrigin)
+        except msgspec.ValidationError:
+            return FrameOrigin()
+
+    @property
+    def latest_order(self) -> float:
+        """The highest `FrameOrigin.order` in the folder."""
+        return max((self.origin(key[1:]).order for key in self._made if key.startswith(_ORIGIN)), default=0.0)
+
+    def is_superseded(self, path: Path, origin: FrameOrigin) -> bool:
+        """True if a later render has written or kept a file."""
+        self.refresh()
+        return self.origin(path.name).order > origin.order and path.is_file()
+
+    def claim(self, path: Path, origin: FrameOrigin) -> None:
+        """Note that a file is about to be replaced. Raises OSError."""
+        order = max(origin.order, self.origin(path.name).order) if self.is_made(path) else origin.order
+        self._append({path.name: None, _ORIGIN + path.name: origin._replace(order=order)})
+
+    def keep(self, paths: Iterable[Path], origin: FrameOrigin) -> None:
+        """Protect existing frames from earlier renders. Raises OSError."""
+        if entries := {_ORIGIN + path.name: origin for path in paths if not self.is_superseded(path, origin)}:
+            self._append(entries)
+
     def made(self, path: Path) -> None:
         """Note a frame. Raises OSError."""
-        self._made[path.name] = self._source
+        self._append({path.name: self._source})
+
+    def _append(self, entries: dict[str, Any]) -> None:
+        self._made |= entries
         with self._file.open("a", encoding="utf-8") as record:
-            record.write(f"\n{json.dumps({path.name: self._source})}")
+            record.write(f"\n{json.dumps(entries)}")

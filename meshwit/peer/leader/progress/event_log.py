@@ -67,6 +67,11 @@ class EventLog:
         while len(self._kept) > EVENTS_MAX or self._chars > TEXT_CHARS_MAX:
             self._chars -= text_chars(self._kept.pop(next(iter(self._kept))))
 
+    @property
+    def last_number(self) -> int:
+        """That of the latest kept event; 0 if there is none."""
+        return next(reversed(self._kept.values())).number if self._kept else 0
+
     def after(self, number: int) -> list[events.JobEvent]:
         """The kept events with higher numbers, in their order."""
         return [event for event in self._kept.values() if event.number > number]

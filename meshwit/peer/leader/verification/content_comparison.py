@@ -172,7 +172,7 @@ def _frames_agree(own: Any, other: Any, index: int, times: list[int | None]) -> 
 
     def decode(container: Any, start: int) -> Iterator[Any]:
         container.seek(start, stream=container.streams[index])
-        return iter(container.decode(container.streams[index]))
+        yield from container.decode(container.streams[index])
 
     def shrink(frame: Any) -> Any:
         size = {"width": max(1, width // VIDEO_SHRINK), "height": max(1, height // VIDEO_SHRINK)}
