@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import re
+from typing import Final
+
+_UNIT_S: Final = {"": 1, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
+_PART: Final = r"(\d*\.?\d+)\s*(sec|min|[smhdw]|\Z)"
 
 
 def duration_text(seconds: float) -> str:
@@ -19,10 +23,11 @@ def duration_text(seconds: float) -> str:
     return f"{hours} h {minutes} min" if minutes else f"{hours} h"
 
 
-def parse_duration(text: str, option: str) -> float:
-    """The seconds of `90`, `1.5m` or `1h30m`; 0 if empty. Raises ValueError, which names the option."""
-    parts = re.findall(r"(\d*\.?\d+)([smhd]?)", text.lower())
-    seconds = sum(float(number) * {"m": 60, "h": 3600, "d": 86_400}.get(unit, 1) for number, unit in parts)
-    if "".join(map("".join, parts)) != text.lower() or seconds > 40 * 86_400:
-        raise ValueError(f"{option} takes a duration of up to 40 days, such as 90s, 10m or 1h30m, not {text!r}")
+def parse_duration(text: str, option: str, *, days_max: int = 40) -> float:
+    """The seconds of `90`, `1.5m`, `10 min`, `1h30m` or `2w`; 0 if empty. Raises ValueError, which names the option."""
+    seconds = sum(float(number) * _UNIT_S[unit] for number, unit in re.findall(_PART, text.lower()))
+    if len(text) > 100 or re.sub(_PART, "", text.lower()).strip() or seconds > days_max * _UNIT_S["d"]:
+        raise ValueError(
+            f"{option} takes a duration of up to {days_max} days, such as 90s, 10min or 1h30m, not {text!r}"
+        )
     return seconds

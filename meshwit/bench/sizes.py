@@ -23,12 +23,14 @@ UNITS: Final = {
     "KB": 10**3,
     "B": 1,
 }
-_BY_CAPITALS: Final = {unit.upper(): size for unit, size in UNITS.items()} | {"": 1}
+_BY_CAPITALS: Final = {
+    name: size for unit, size in UNITS.items() for name in (unit.upper(), unit.upper().removesuffix("B"))
+}
 _SIZE: Final = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*([A-Za-z]*)\s*")
 
 
 def parse_size(text: str) -> int:
-    """Bytes of `"2GiB"`, `"500 MB"` or `"1000"`; the unit may be in any case. Raises ValueError."""
+    """Bytes of `"2GiB"`, `"500 MB"`, `"4G"` or `"1000"`; the unit may be in any case. Raises ValueError."""
     found = _SIZE.fullmatch(text)
     if found is None or len(text) > 100 or found[2].upper() not in _BY_CAPITALS:
         shown = text if len(text) <= 40 else f"{text[:39]}…"

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from meshwit.bench import durations, sizes
 from meshwit.client.errors import CommandError
-from meshwit.lazy import lazy_pattern
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.model.number_ranges import numbers_in
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)
-_SECONDS = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
-KEEP_MAX_S = 366 * 86400
+KEEP_MAX_DAYS = 366
 SIZE_BYTES_MAX = 2**63 - 1
 """The largest size that systems and messages can express."""
-_SIZE = lazy_pattern(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(i?)b?", re.IGNORECASE)
-_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 
 
 class RunOptions(NamedTuple):
@@ -73,31 +69,25 @@ class RunOptions(NamedTuple):
 
 
 def parse_size(text: str, option: str) -> int:
-    """Bytes of `2GiB`, `512 MB`, `1.5g` or a plain number; `k`, `m`, `g` with an `i` count by 1024.
+    """Bytes of a size that is not zero; see `sizes.parse_size`. Raises CommandError."""
+    with suppress(ValueError):
+        if 1 <= (size := sizes.parse_size(text)) <= SIZE_BYTES_MAX:
+            return size
+    raise CommandError(f"{option}: `{text}` is not a size", "for example, 2GiB, 512MB or 1000000")
 
-    Raises:
-        CommandError: the text is not a size, is zero, or more than any device has.
+
+def parse_duration(text: str, option: str, *, needs_unit: bool = True) -> float:
+    """Seconds of up to a year; see `durations.parse_duration`. Raises CommandError.
+
+    Args:
+        needs_unit: refuse a bare number, since nobody would mean seconds by `--keep 7`.
     """
-    found = _SIZE.fullmatch(text.strip())
-    size = float(found[1]) * (1024 if found[3] else 1000) ** _POWERS[found[2].lower()] if found else 0
-    if not 1 <= size <= SIZE_BYTES_MAX:
-        raise CommandError(f"{option}: `{text}` is not a size", "for example, 2GiB, 512MB or 1000000")
-    return int(size)
-
-
-def parse_duration(text: str, option: str) -> float:
-    """Seconds of `90s`, `30min`, `1h30min`, `7d` or `2w`.
-
-    Raises:
-        CommandError: the text is not a duration, or is longer than a year.
-    """
-    parts = _DURATION.findall(text)
-    seconds = sum(float(number) * _SECONDS[unit.lower()] for number, unit in parts)
-    if not parts or _DURATION.sub("", text).strip():
-        raise CommandError(f"{option}: `{text}` is not a duration", "for example, 90s, 30min, 12h or 7d")
-    if seconds > KEEP_MAX_S:
-        raise CommandError(f"{option}: `{text}` is longer than a year")
-    return seconds
+    if needs_unit and not text.strip()[-1:].isalpha():
+        raise CommandError(f"{option}: `{text}` has no unit", "for example, 90s, 30min, 12h or 7d")
+    try:
+        return durations.parse_duration(text, option, days_max=KEEP_MAX_DAYS)
+    except ValueError as reason:
+        raise CommandError(str(reason)) from None
 
 
 def checked_roots(roots: list[Path]) -> tuple[Path, ...]:

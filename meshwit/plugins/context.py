@@ -41,6 +41,7 @@ class Context:
         led_on: true if the job was resumed, so its latest calls may be running a second time.
         for_program: true for a Python caller, which receives the original exceptions.
         cores: cores that the task may use; 0 if unspecified.
+        memory_bytes, memory_max_bytes: what the task has declared, and its limit; 0 if unspecified.
         start: identifies this run of the job, if this device leads it and can tell runs apart.
         sent_files: the current task's files by path, if the job's folder is on another device.
         may_run_programs: programs are allowed although pickles are not.
@@ -76,6 +77,7 @@ class Context:
         self.led_on = led_on
         self.for_program = for_program
         self.cores = cores
+        self.memory_bytes = self.memory_max_bytes = 0
         self.start = start
         self.sent_files: dict[str, SentFile] | None = None
         self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False

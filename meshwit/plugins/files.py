@@ -78,7 +78,7 @@ class Files(Controller):
 
         `*` matches any part of a name, `?` one character, `[a-z]` one of a set, `{jpg,png}` one of the alternatives,
         and `**` any number of folders. Names starting with a dot match only if the pattern has the dot; non-Unicode
-        names never match. Fails for more than 5,000,000 files.
+        names never match. An absolute pattern gives absolute paths. Fails for more than 5,000,000 files.
         """
         return listed_files(context, pattern)
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from meshwit.lazy import lazy_module
 from meshwit.programs.shell_syntax import ShellScanner
 
 
@@ -21,6 +22,10 @@ _MODIFIERS: Final[dict[str, Callable[[str], str]]] = {
     "//": lambda value: posixpath.dirname(value.rstrip("/") or value) or ".",
     "/.": lambda value: _without_extension(posixpath.basename(value)),
 }
+
+
+_NAME: Final = re.compile(r"(?<!\$)\{([^\W\d]\w*)(?:\.|/|//|/\.)?\}")
+_map_names = lazy_module("meshwit.lang.map_names")
 
 
 class Inputs(NamedTuple):
@@ -46,6 +51,12 @@ class _Field(NamedTuple):
         return [_MODIFIERS[self.modifier](each) for each in chosen]
 
 
+def _other_spellings(text: str, positions: dict[str, int]) -> dict[str, int]:
+    """The names in a text that differ from exactly one known name only in case, spaces and underscores."""
+    written = (name for name in _NAME.findall(text) if name not in positions)
+    return {name: positions[known] for name in written if (known := _map_names.known_name(positions, name))}
+
+
 class Template:
     """A command or other text with replacement strings.
 
@@ -53,6 +64,9 @@ class Template:
         names: the names of the values, by position.
         marker: stands for all values, in place of `{}`.
         repeats_words: a word with `{}` is repeated for each value: `-i{}` becomes `-ia -ib`.
+
+    Attributes:
+        unknown_names: those in braces that are not replaced.
 
     Raises:
         ValueError: the text has a Perl expression.
@@ -65,7 +79,10 @@ class Template:
             raise ValueError(f"Perl expressions are not supported: {found[0]}")
         self._repeats_words = repeats_words
         positions = {name: place for place, name in enumerate(names, 1) if name}
-        keys = "|".join([*map(re.escape, positions), r"-?\d{1,9}"])
+        positions |= _other_spellings(text, positions)
+        self.unknown_names = [name for name in dict.fromkeys(_NAME.findall(text)) if name not in positions]
+        spelled = (re.escape(name) if name in names else rf"(?<!\$\{{){re.escape(name)}" for name in positions)
+        keys = "|".join([*spelled, r"-?\d{1,9}"])
         pattern = rf"(?s){re.escape(marker)}|\{{([#%])\}}|\{{(?!\}})({keys})?(\.|/|//|/\.)?\}}|(\s+|.)"
         self._words: list[list[str | _Field]] = [[]]
         for found in re.finditer(pattern, text):

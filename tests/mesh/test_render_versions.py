@@ -105,7 +105,7 @@ def test_an_earlier_render_does_not_replace_the_files_of_a_later_one(artist, tmp
     wait_for(lambda: any((artist.home / "renders").glob("*.json")), "its command waits", artist)
     shutil.copy(saved, blend)
     assert waiting["id"] in finish(start(artist, tmp_path, "render", blend))
-    finish(start(artist, tmp_path, "resume", waiting["id"]))
+    start(artist, tmp_path, "resume", waiting["id"]).communicate(timeout=300)  # a useless video is cancelled
     assert "later render" in finish(earlier)
     assert colours(tmp_path) == ["blue"] * FRAMES
     assert not list((tmp_path / "out").glob(".*.frames"))

@@ -14,6 +14,7 @@ from calling import Desk
 
 from meshwit.blob import Blob
 from meshwit.files.overwrite_protection import FileStore
+from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins import files
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access import patterns
@@ -87,7 +88,22 @@ def test_too_many_choices_in_a_pattern_are_an_error(desk: Desk) -> None:
         desk("Files.Glob", "{a,b}" * 20)
 
 
-@pytest.mark.parametrize("pattern", ["", "/etc/*", "../*", "photos/../../*", "./"])
+def test_an_absolute_pattern_finds_the_files_of_any_allowed_folder(tmp_path: Path) -> None:
+    first, second = tmp_path / "first", tmp_path / "second [2]"
+    for file in (first / "a" / "1.txt", second / "b" / "2.txt", tmp_path / "private" / "3.txt"):
+        file.parent.mkdir(parents=True)
+        file.touch()
+    context = Context(BlobStore(tmp_path / "blobs"), [first, second], tmp_path)
+    for folder in (first, second):
+        expected = [file.as_posix() for file in folder.glob("*/*.txt")]
+        assert Files().Glob(context, f"{folder.as_posix()}/**/*.txt") == expected
+    with pytest.raises(PermissionError, match="outside"):
+        Files().Glob(context, f"{tmp_path.as_posix()}/*/*.txt")
+    with pytest.raises(ValueError, match="must be relative"):
+        Files().Glob(context, f"{first.as_posix()}/../private/*")
+
+
+@pytest.mark.parametrize("pattern", ["", "../*", "photos/../../*", "./"])
 def test_patterns_stay_below_the_first_folder(desk: Desk, pattern: str) -> None:
     with pytest.raises(ValueError, match="must be relative"):
         desk("Files.Glob", pattern)

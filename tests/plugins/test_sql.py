@@ -15,6 +15,7 @@ import pytest
 import zstandard
 
 from meshwit.model.activity_warnings import collect_warnings
+from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.context import Context
 from meshwit.plugins.sql import sources
 from meshwit.plugins.sql.controller import Sql
@@ -247,3 +248,15 @@ def test_parts_hold_every_row_once(desk):
     with collect_warnings() as warnings:
         assert desk("Table.Split", "t.csv", "parts") == ["parts/part-00000.parquet"]
     assert [each.code for each in warnings] == ["files-remain"]
+
+
+@pytest.mark.parametrize("field", ["memory_bytes", "memory_max_bytes"])
+def test_a_sort_spills_instead_of_exceeding_the_memory_of_its_task(tmp_path, field):
+    context = Context(BlobStore(tmp_path / "blobs"), [tmp_path], tmp_path)
+    setattr(context, field, 200 << 20)
+    with open_database(context) as database:
+        database.connection.execute("CREATE TABLE sorted AS SELECT hash(range) AS h FROM range(12000000) ORDER BY h")
+        [used] = database.rows(
+            "SELECT sum(memory_usage_bytes) AS held, sum(temporary_storage_bytes) AS spilled FROM duckdb_memory()"
+        )
+    assert used["held"] < 100 << 20 and used["spilled"] > 0

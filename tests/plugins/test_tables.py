@@ -662,7 +662,7 @@ def test_a_text_that_ends_within_a_row_is_reported(desk: Desk, capsys: pytest.Ca
         ("ISBN,N\n9.78316E+12,1\n9783161484100,2\n", 2, ""),
         ("Shelf,N\n823.910,1\n500,2\n", 2, "is read with a decimal point"),
         ("Title,By\n[Untitled],[Anonymous]\nEmma,Austen\n", 2, ""),
-        ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
+        ("# day,kwh\n1,2\n", [{"day": 1, "kwh": 2}], ""),
         (
             "id   low  high\nA         2.5\nB    1.5\n",
             [{"id": "A", "low": None, "high": 2.5}, {"id": "B", "low": 1.5, "high": None}],

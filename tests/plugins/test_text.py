@@ -11,6 +11,7 @@ from calling import Desk
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import meshwit
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.files import Files
@@ -351,3 +352,18 @@ def test_more_than_256_mb_are_no_text_and_the_file_is_named(tmp_path: Path) -> N
 def test_words_of_a_long_text_are_whole_in_every_part():
     text = "Don\u2019t wait 12ms\n" * 20_000 + "हिन्दी cafe\u0301 " * 20_000
     assert list(words(text)) == ["don't", "wait", "12ms"] * 20_000 + ["हिन्दी", "café"] * 20_000
+
+
+@pytest.mark.parametrize(
+    ("call", "codes"),
+    [
+        ('Text.Format("{name}", 1)', ["WIT904"]),
+        ('Text.Format("{0} of {1}", 1)', ["WIT904"]),
+        ('Text.Matches("a", "(")', ["WIT904"]),
+        ('Text.Format("{{{0:.2}}} {1}", 1 + 2.5, "a")', []),
+    ],
+)
+def test_a_template_or_pattern_that_cannot_work_is_reported_before_the_run(call, codes):
+    assert [
+        warning.code for warning in meshwit.compile(f"Job:Main() {{ Object:x = {call}; Trace(String(x)); }}").warnings
+    ] == codes

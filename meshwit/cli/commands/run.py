@@ -139,9 +139,7 @@ def run(
         list[Path] | None,
         Option(metavar="FOLDER", help="Folder that activities may read and write; by default the current one."),
     ] = None,
-    time_limit: Annotated[
-        float | None, Option(metavar="S", min=0.001, help="Time limit for one item, in seconds.")
-    ] = None,
+    time_limit: Annotated[str, Option(metavar="TIME", help="Time limit for one item: 90, 10min.")] = "",
     memory_limit: Annotated[str, Option(metavar="SIZE", help="Memory limit for one worker process: 2GiB.")] = "",
     queue: JobOptions = NO_OPTIONS,
     show_help: Annotated[
@@ -168,7 +166,7 @@ def run(
         quiet=quiet,
         workers=workers,
         roots=checked_roots(root or []),
-        time_limit_s=time_limit,
+        time_limit_s=_time_limit_s(time_limit) if time_limit else None,
         memory_limit_bytes=parse_size(memory_limit, "--memory-limit") if memory_limit else None,
         arguments=tuple(context.args),
         here=here,
@@ -312,3 +310,10 @@ def _script_help(script: str, job: str) -> str:
     others = [name for name in program.jobs if name != picked.name]
     more = [f"Other jobs, for --job: {', '.join(others)}"] if others else []
     return "\n".join([f"Parameters of {picked.name} in {source.name}:", *(f"  {line}" for line in lines), *more])
+
+
+def _time_limit_s(text: str) -> float:
+    seconds = parse_duration(text, "--time-limit", needs_unit=False)
+    if not seconds:
+        raise CommandError("--time-limit must be above 0")
+    return seconds

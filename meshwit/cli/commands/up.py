@@ -215,7 +215,7 @@ def _read_limits(text: str) -> SandboxLimits:
         "memory": ("memory_bytes", parse_size),
         "disk": ("disk_bytes", parse_size),
         "processes": ("processes", int),
-        "time": ("time_s", lambda value: parse_duration(value, "--sandbox-limits")),
+        "time": ("time_s", lambda value: parse_duration(value, "--sandbox-limits", needs_unit=False)),
     }
     given = {}
     for part in filter(str.strip, text.split(",")):

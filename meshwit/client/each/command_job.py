@@ -72,9 +72,8 @@ class CommandInputs:
         self.total = None if count is None or options.fill else -(-count // (options.group or 1))
         self.text = command_text(words, names, options.marker, quoted=options.quoted, appends=not options.pipe)
         self.template = Template(self.text, names, options.marker, repeats_words=options.repeats_words)
-        for name in re.findall(r"(?<!\$)\{([^\W\d]\w*)\}", self.text) if self.is_study else ():
-            if name not in names:
-                say(f"{{{name}}} is not replaced: the parameters are {', '.join(filter(None, names))}")
+        for name in self.template.unknown_names if self.is_study else ():
+            say(f"{{{name}}} is not replaced: the parameters are {', '.join(filter(None, names))}")
 
     @property
     def is_numbered_by_slots(self) -> bool:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from meshwit.bench.sizes import parse_size
 from meshwit.client.each.inputs import BLOCK_BYTES_MAX
 
 
@@ -54,9 +56,8 @@ def parse_jobs(text: str, slots: int) -> int:
 
 
 def parse_block(text: str) -> int:
-    """`10k` is 10,000 bytes and `10K` is 10,240. Raises ValueError."""
-    if found := re.fullmatch(r"(\d{1,12}(?:\.\d+)?)([kKmMgG]?)(i?)", text):
-        base = 1024 if found[2].isupper() or found[3] else 1000
-        if 0 < (size := int(float(found[1]) * base ** " kmg".index(found[2].lower()))) <= BLOCK_BYTES_MAX:
+    """As `parse_size`, except that `10K` is 10,240 bytes, as in GNU parallel. Raises ValueError."""
+    with suppress(ValueError):
+        if 0 < (size := parse_size(f"{text}i" if text.endswith(("K", "M", "G")) else text)) <= BLOCK_BYTES_MAX:
             return size
     raise ValueError(f"--block takes a size of up to 2G, such as 500k or 10M, not {text!r}")

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from meshwit.bench.durations import parse_duration
 from meshwit.bench.resources import parse_resources
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import command_text, job_streams, portable
@@ -33,7 +34,7 @@ def each(
     link: bool = False,
     jobs: int = 0,
     retries: int = 0,
-    timeout: float | None = None,
+    timeout: float | str | None = None,
     halt: str = "never",
     in_place: bool = False,
     repeat: bool = True,
@@ -72,6 +73,7 @@ def each(
     """
     if any(isinstance(one, str | bytes | os.PathLike) for one in (*inputs, include)):
         raise TypeError("inputs and `include` are lists, not single strings or paths")
+    timeout = (parse_duration(timeout, "timeout") or None) if isinstance(timeout, str) else timeout
     if min(jobs, retries, timeout or 0) < 0:
         raise ValueError("jobs, retries and timeout cannot be negative")
     sources = [InputSource([[str(value)] for value in values], [""]) for values in inputs]

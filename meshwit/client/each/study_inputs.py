@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
 import tempfile
+import unicodedata
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +18,7 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.studies import grid_values
 
 _tables, _context = lazy_module("meshwit.plugins.tables.controller"), lazy_module("meshwit.plugins.context")
-_writing = lazy_module("meshwit.plugins.tables.writing")
+_writing, _column = lazy_module("meshwit.plugins.tables.writing"), lazy_module("meshwit.plugins.tables.column")
 
 
 def named_values(assignments: Iterable[str], option: str) -> dict[str, str]:
@@ -42,34 +45,66 @@ def grid_sources(grid: Mapping[str, str | Iterable[object]]) -> list[InputSource
 def row_source(rows: Sequence[Mapping[str, Any]]) -> InputSource:
     """The source with these rows."""
     names = list(dict.fromkeys(name for row in rows for name in row))
-    return InputSource([["" if row.get(name) is None else str(row[name]) for name in names] for row in rows], names)
+    records = [["" if row.get(name) is None else _argument(str(row[name])) for name in names] for row in rows]
+    return InputSource(records, list(map(_argument, names)))
+
+
+def _argument(text: str) -> str:
+    """A string that can be part of a command: in UTF-8, if the locale's encoding lacks one of its characters."""
+    try:
+        os.fsencode(text)
+    except UnicodeEncodeError:
+        return os.fsdecode(text.encode(errors="replace"))
+    return text
 
 
 def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
     """The rows of any file that `Table.Read` reads. Raises OSError and ValueError.
 
-    Cells stay as they were typed, except that numbers get a decimal point.
+    Cells stay as they were typed, except that numbers get a decimal point and lose separators between thousands.
     """
     real = file.resolve(strict=True)
     context = _context.Context(BlobStore(user_folder()), [real.parent], Path(tempfile.gettempdir()))
-    with collect_warnings():
-        parsed = _tables.Tables().Read(context, real.name, dates="d/m/y")
+    spelling = _column.ValueFormat(for_command=True)
+    try:
+        with collect_warnings() as assumptions:
+            parsed = _tables.read_file(context, real.name, spelling)
+    except ValueError as reason:
+        if re.search(r"`\w+: [^`]+`", str(reason)):
+            raise ValueError(f"{reason}. These options exist only in scripts; for --table, change the file") from None
+        raise
     if not parsed:
         raise ValueError(f"{file} has no rows below its header")
     with collect_warnings() as warnings:
-        verbatim = _tables.Tables().Read(context, real.name, texts=list(parsed[0]))
-    for each in warnings:
-        warn(str(each))
-    pairs = zip(parsed, verbatim, strict=True)
-    return row_source([{name: _cell(row.get(name), cell) for name, cell in cells.items()} for row, cells in pairs])
+        typed = _tables.read_file(context, real.name, spelling._replace(texts=frozenset(parsed[0])))
+    rows = [
+        {name: "" if cell is None else str(_writing.cell_text(cell)) for name, cell in row.items()} for row in typed
+    ]
+    changed = set()
+    for name in parsed[0]:
+        for row, number in zip(rows, _plain_numbers(typed, parsed, name), strict=True):
+            if number and number != row[name]:
+                changed.add(row[name])
+                row[name] = number
+    warnings += [warning for warning in assumptions if "".join(warning.message.split('"')[1:2]) in changed]
+    for warning in warnings:
+        warn(str(warning))
+    return row_source(rows)
 
 
-def _cell(parsed: object, verbatim: object) -> str:
-    if (
-        isinstance(verbatim, str)
-        and isinstance(parsed, float)
-        and re.fullmatch(r"[-+]?[\d.]*,\d+([eE][-+]?\d+)?", verbatim)
-    ):
-        pointed = verbatim.replace(".", "").replace(",", ".")
-        return pointed if float(pointed) == parsed else verbatim
-    return "" if verbatim is None else str(_writing.cell_text(verbatim))
+def _plain_numbers(typed: Sequence[Mapping[str, Any]], parsed: Sequence[Mapping[str, Any]], name: str) -> list[str]:
+    """A column's numbers as programs read them, with their digits as typed; empty for other cells."""
+    cells = [row.get(name) for row in typed]
+    if all(re.fullmatch(r"\d+( \d+)+", str(cell)) for cell in cells if cell is not None):
+        return [""] * len(cells)  # may be several values, such as `640 480`
+    return [_plain_number(cell, row.get(name)) for cell, row in zip(cells, parsed, strict=True)]
+
+
+def _plain_number(cell: object, value: object) -> str:
+    if isinstance(cell, str) and isinstance(value, int | float):
+        text = re.sub(f"[{_column.GROUPS}]", "", unicodedata.normalize("NFKC", cell)).replace("\u2212", "-")
+        for candidate in (text, text.replace(",", ""), text.replace(".", "").replace(",", ".")):
+            with suppress(ValueError):
+                if float(candidate) == float(value):
+                    return candidate
+    return ""

@@ -136,6 +136,7 @@ class TaskPrograms:
             "captured": sent["captured"],
             "device": self.device,
             "cores": max(0, opened.cores),
+            "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
             **self._rights(opened, granted),
         }
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
@@ -176,6 +177,7 @@ class TaskPrograms:
             "activities": sorted({each.name for each in called}),
             "device": "lender",
             "cores": opened.cores,
+            "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
             "roots": [],
             "is_remote": True,
             "plain_results": True,

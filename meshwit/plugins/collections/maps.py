@@ -13,6 +13,8 @@ from meshwit.blob import Blob
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.types import describe
 from meshwit.lang.whole_arrays import data_or_text
+from meshwit.lazy import lazy_pattern
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import Array, Bool, Entry, Int, Object, Script, String, StringCollection
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.variables.maps import names_in
@@ -84,6 +86,8 @@ class Maps(Controller):
         return {key: value for key, value in map.items() if key != name}
 
 
+_SURROGATE = lazy_pattern(r"\\u[dD][89a-fA-F]")
+_ESCAPE = lazy_pattern(r"(?i)\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w|(\\ud[89a-f][\da-f]{2})")
 _HINTS = Hints(
     synonyms={
         "Json.Parse": "fromjson parsejson loads jsondecode deserialize",
@@ -104,7 +108,7 @@ class Json(Controller):
         Arrays and objects may be nested 100 levels deep; deeper values cannot be sent between processes.
         """
         try:
-            return json.loads(text.removeprefix("\ufeff"), parse_constant=_refuse_constant)
+            return json.loads(without_lone_surrogates(text.removeprefix("\ufeff")), parse_constant=_refuse_constant)
         except json.JSONDecodeError as reason:
             raise ValueError(f"this is not valid JSON: {json_problem(reason)}") from None
         except RecursionError:
@@ -114,6 +118,16 @@ class Json(Controller):
     def Text(self, value: Object, indent: Int = 0) -> String:
         """A value as JSON; dates and the like become strings. With `indent`, it spans several lines."""
         return json.dumps(value, ensure_ascii=False, indent=indent or None, default=_json_default, allow_nan=False)
+
+
+def without_lone_surrogates(text: str, location: str = "") -> str:
+    """Replace escapes of half a character in JSON, as JavaScript writes them after cutting a string in an emoji."""
+    if not _SURROGATE.search(text):
+        return text
+    if (found := next((escape for escape in _ESCAPE.finditer(text) if escape[1]), None)) is None:
+        return text
+    warn("characters-lost", f"{found[1]} is half of a character, and is read as \ufffd", location)
+    return _ESCAPE.sub(lambda escape: r"\ufffd" if escape[1] else escape[0], text)
 
 
 def json_problem(error: json.JSONDecodeError, *, with_line: bool = True) -> str:

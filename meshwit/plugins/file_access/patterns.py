@@ -46,7 +46,7 @@ def listed_files(context: Context, pattern: str) -> list[str]:
             f'"{pattern}" matches "{name}" as it is written, and others as a pattern: `[[]` is a plain `[`',
         )
     for reason, passed in walk.passed.items():
-        first, *others = sorted({_readable(path.relative_to(root).as_posix()) for path in passed})
+        first, *others = sorted({_readable(_shown(path, root)) for path in passed})
         warn(
             "files-skipped", f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}'
         )
@@ -60,15 +60,15 @@ def matching_files(context: Context, pattern: str) -> list[str]:
 
 def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
     found: set[str] = set()
-    prefix = len(os.path.join(root, ""))
     for one in _paths_in(pattern):
-        parts = _pattern_parts(one)
-        if parts[0] == "~" and not (root / "~").exists():
+        written, folder, rest = walk.start_of(one) if Path(one).is_absolute() else ("", root, one)
+        prefix, parts = len(os.path.join(folder, "")), _pattern_parts(rest)
+        if parts[0] == "~" and not written and not (root / "~").exists():
             raise ValueError(f'"{pattern}": `~` is not expanded here, write the path relative to {root}')
-        for path in walk.matches(root, parts):
+        for path in walk.matches(folder, parts):
             if len(found) >= FOUND_MAX:
                 raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
-            found.add(path[prefix:].replace(os.sep, "/"))
+            found.add(written + path[prefix:].replace(os.sep, "/"))
     return sorted(found)
 
 
@@ -84,6 +84,10 @@ def _paths_in(pattern: str) -> list[str]:
     return found
 
 
+def _shown(path: Path, root: Path) -> str:
+    return (path.relative_to(root) if path.is_relative_to(root) else path).as_posix()
+
+
 def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_case: list[str]) -> None:
     if not paths:
         warn("no-match", _no_match_message(pattern, root))
@@ -95,7 +99,7 @@ def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_cas
         if any(store.exported(root / name for name in names[:: 1 + len(names) // _SAMPLED_PER_FOLDER])):
             results += store.exported(root / name for name in names)
     if results:
-        first = results[0].relative_to(root).as_posix()
+        first = _shown(results[0], root)
         more = f" and {len(results) - 1:,} more" if len(results) > 1 else ""
         warn("output-as-input", f'"{pattern}" also matches what an earlier run wrote, {first}{more}')
     if in_other_case:
@@ -104,7 +108,7 @@ def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_cas
 
 
 def _no_match_message(pattern: str, root: Path) -> str:
-    message = f'no file matches "{pattern}" in {root}'
+    message = f'no file matches "{pattern}"' + ("" if Path(pattern).is_absolute() else f" in {root}")
     if (root / pattern).is_dir():
         return f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files'
     if "\\" in pattern:
@@ -116,6 +120,8 @@ def _no_match_message(pattern: str, root: Path) -> str:
 def _missing_choice(pattern: str, root: Path) -> str:
     """The first of the folders in `{cardA,cardB}/*` that does not exist; else empty."""
     for one in _paths_in(pattern) if _CHOICE.search(pattern) else ():
+        if Path(one).is_absolute():
+            continue
         folders = "/".join(takewhile(lambda part: not {*part} & {*"*?["}, _pattern_parts(one)[:-1]))
         with suppress(ValueError):  # more choices than anybody types
             for folder in () if os.path.isdir(root / folders) else _expand_braces(folders):
@@ -128,7 +134,9 @@ def _missing_choice(pattern: str, root: Path) -> str:
 def _pattern_parts(pattern: str) -> list[str]:
     parts = [part for part in pattern.replace(os.sep, "/").split("/") if part not in ("", ".")]
     if not parts or ".." in parts or pattern.startswith("/") or Path(pattern).is_absolute():
-        raise ValueError(f'the pattern "{pattern}" must be relative to the first allowed folder, without `..`')
+        raise ValueError(
+            f'the pattern "{pattern}" must be relative to the first allowed folder, or absolute, without `..`'
+        )
     # `**/**` matches the same as `**`, but would visit each folder many times.
     single = [part for part, after in zip(parts, [*parts[1:], ""], strict=True) if (part, after) != ("**", "**")]
     return [*single, "*"] if single[-1] == "**" else single
@@ -211,6 +219,16 @@ class _Walk:
         self.in_other_case: list[str] = []
         self.in_two_ways: list[str] = []
         self.passed: defaultdict[str, list[Path]] = defaultdict(list)
+
+    def start_of(self, pattern: str) -> tuple[str, Path, str]:
+        """Split an absolute pattern at its first allowed folder: that as written and as it is, and the rest."""
+        whole = Path(pattern)
+        for parent in reversed(whole.parents):
+            with suppress(OSError):
+                folder = self._context.resolve(str(parent))
+                return parent.as_posix().rstrip("/") + "/", folder, whole.relative_to(parent).as_posix()
+        self._context.resolve(pattern)  # names the allowed folders
+        raise ValueError(f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files')
 
     def matches(self, folder: Path, parts: list[str]) -> Iterator[str]:
         """The files below `folder` that match the parts of a pattern; `**` does not follow links to folders."""

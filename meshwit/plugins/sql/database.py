@@ -11,6 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from meshwit.bench.cores import usable_cores
+from meshwit.bench.memory import usable_memory_bytes
+from meshwit.bench.sizes import rough_size
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.plugins.context import Context
@@ -24,6 +27,10 @@ CELLS_MAX: Final = 50_000_000
 """As script values, these take several gigabytes."""
 _FETCHED_ROWS: Final = 10_000
 _UNCHANGED_TYPES: Final = {"BOOLEAN", "TINYINT", "SMALLINT", "INTEGER", "BIGINT", "VARCHAR", "TIMESTAMP"}
+MEMORY_SHARE: Final = 0.7
+PROCESS_BYTES: Final = 128 << 20
+"""DuckDB's limit covers only its buffers; the rest is for its other allocations, and for the worker process."""
+MEMORY_MIN_BYTES: Final = 64 << 20
 _DISABLED: Final = (
     "autoinstall_known_extensions",
     "autoload_known_extensions",
@@ -83,16 +90,27 @@ class QueryDatabase:
         return fetch_rows(self.connection.execute(sql, parameters), self.context.blobs)
 
 
+def _memory_limit(context: Context) -> int:
+    """Bytes for DuckDB. A task that declares no memory has the same share of it as of the cores."""
+    share = usable_memory_bytes() * min(1.0, max(1, context.cores) / usable_cores())
+    allowed = min(context.memory_bytes or share, context.memory_max_bytes or math.inf)
+    return max(MEMORY_MIN_BYTES, int(MEMORY_SHARE * (allowed - PROCESS_BYTES)))
+
+
 @contextmanager
 def open_database(context: Context) -> Iterator[QueryDatabase]:
-    """A database that uses the task's cores and spills to its scratch folder. Its errors become ValueError."""
+    """A database that uses the task's cores and memory, and spills to its scratch folder. Errors become ValueError."""
     config: dict[str, Any] = dict.fromkeys(_DISABLED, False)
     config |= {"threads": max(1, context.cores), "temp_directory": str(context.scratch / "spill")}
+    config["memory_limit"] = f"{(limit := _memory_limit(context))}B"
     with duckdb.connect(config=config) as connection:
         database = QueryDatabase(connection, context)
         try:
             connection.execute("SET TimeZone = 'UTC'; SET enable_progress_bar = false")  # the same on every device
             yield database
+        except duckdb.OutOfMemoryException:
+            advice = "`Memory` and `MemoryLimit` in its ProcessingOptions set its share"
+            raise ValueError(f"the query needs more than its {rough_size(limit)} of memory: {advice}") from None
         except duckdb.Error as reason:
             message = re.sub(r"\s*\nLINE \d+: .*", "", str(reason), flags=re.DOTALL)
             for path, name in database.files.items():

@@ -26,6 +26,8 @@ from meshwit.plugins.tables.stored_cells import CodedCells, NumberCells
 _DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 2, 28)
 """Spreadsheets count days from the first, and one too many after the second."""
 _R_LOGICALS: dict[Any, bool | None] = {"TRUE": True, "FALSE": False, "NA": None}
+_NOT_NUMBERS = {"nan", "NaN", "NAN"}
+"""Missing even in a column without numbers, unlike `NA`, `none` and `Nan`, which are also words."""
 _NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
 
 
@@ -97,10 +99,13 @@ def _read(column: Column, given: ValueFormat, points: set[str], orders: set[str]
         return [None if text is None else text.casefold() == "true" for text in column.examples]
     if column.texts == _R_LOGICALS.keys():
         return list(map(_R_LOGICALS.get, column.examples))
+    if column.texts <= _NOT_NUMBERS:
+        return [None] * len(column.examples)
     numbers = numbers_of(column, given, points)
     if numbers:
         warn_lost_characters(column, numbers, typed=given.typed)
-    read = numbers or dates_of(column, orders, is_given=bool(given.dates)) or scientific_numbers(column, given, points)
+    dates = None if numbers or given.for_command else dates_of(column, orders, is_given=bool(given.dates))
+    read = numbers or dates or scientific_numbers(column, given, points)
     if read:
         warn_error_cells(column)
         return list(map(read.get, column.examples))

@@ -109,6 +109,7 @@ class ValueFormat(NamedTuple):
         missing: cells that count as empty.
         quotes: a key of `splitting.QUOTES`.
         numeric_names: a header row may consist of numbers.
+        for_command: the cells become arguments of a command, so dates stay strings, and a user cannot set these fields.
     """
 
     decimal: str = ""
@@ -119,6 +120,7 @@ class ValueFormat(NamedTuple):
     missing: frozenset[str] = frozenset()
     quotes: str = "double"
     numeric_names: bool = False
+    for_command: bool = False
 
 
 def has_currency(text: str) -> bool:

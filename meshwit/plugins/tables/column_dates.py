@@ -30,6 +30,7 @@ _MONTH_NAME = re.compile(
 """`31-Dec-25`, or `Wednesday, December 31, 2025 at 1:00 PM`."""
 _END_OF_DAY = re.compile(r"(?<![^ T])24:00(?::00)?(?![:.\d])")
 """Meters write it for the beginning of the next day."""
+_NANOSECONDS = re.compile(r":\d\d[.,]\d{6}\d*[1-9]")
 _CENTURY: Final = 70
 """Two-digit years below this are in the current century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
@@ -71,6 +72,8 @@ def dates_of(column: Column, orders: set[str], *, is_given: bool) -> dict[str, A
         except ValueError:
             return None
         zones = Counter(moment.tzinfo is None for moment in found.values())
+        if len(zones) == 1 and (fine := min(filter(_NANOSECONDS.search, texts), default="")):
+            warn("characters-lost", f'"{fine}" and its column are cut to microseconds', column.place(fine))
         return dict(found) if len(zones) == 1 else None
     parts = {text: _YEAR_LAST.fullmatch(text) for text in texts}
     if None in parts.values():

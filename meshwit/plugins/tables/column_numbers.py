@@ -41,14 +41,19 @@ def numbers_of(column: Column, given: ValueFormat, points: set[str]) -> dict[str
             is_unusual = point == "." and not given.plain  # semicolons come with decimal commas
             if not given.decimal and (is_unusual or point not in unclear or _are_thousands(column, point)):
                 number = _number(column.written[unclear], point)
-                why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
+                why = f'other columns have "{point}" as point'
+                why += "" if given.for_command else f'; `texts: ["{column.name}"]` keeps it'
                 warn("format-assumed", f'"{unclear}" is read as {number}: {why}', column.place(unclear))
         elif not (given.plain and "." in unclear):
             other = unclear.replace(".", "").replace(",", "")
-            raise ValueError(
-                f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: '
+            advice = (
                 'say which character is the decimal point, `decimal: "."` or `decimal: ","`; '
                 f'`texts: ["{column.name}"]` keeps it'
+            )
+            if given.for_command:
+                advice = "save the table without separators between thousands, or with another number of decimals"
+            raise ValueError(
+                f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: {advice}'
             )
         elif _may_be_thousands(column):
             warn(
@@ -84,6 +89,8 @@ def scientific_numbers(column: Column, given: ValueFormat, points: set[str]) -> 
             usual[text] = text
     if not infinite and all(text == each for text, each in usual.items()):
         return None
+    if not usual:
+        return infinite if all(map(str.islower, infinite)) else None  # `INF` alone may be a code
     with suppress(ValueError):  # ambiguous
         finite = Column(column.name, list(map(usual.get, column.cells)), column.lines, column.what)
         if numbers := numbers_of(finite, given, points):

@@ -26,6 +26,7 @@ from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 if TYPE_CHECKING:
     from meshwit.plugins.sql import binary_tables
     from meshwit.plugins.tables import cells, delimited, formats, json_tables, sheets
+    from meshwit.plugins.tables.column import ValueFormat
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
     binary_tables = lazy_module("meshwit.plugins.sql.binary_tables")
     formats = lazy_module("meshwit.plugins.tables.formats")
@@ -97,22 +98,7 @@ class Tables(Controller):
         """
         spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
         spelling, header = spelling._replace(numeric_names=header is True), header is not False
-        kinds = formats.TableFormat
-        with formats.open_table(existing_file(context, path), path, encoding) as (file, kind):
-            if skip < 0 or (skip and kind not in (kinds.TEXT, kinds.SPREADSHEET)):
-                raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
-            if kind is kinds.SPREADSHEET:
-                return _result(context, sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip))
-            if kind not in (kinds.TEXT, kinds.JSON, kinds.JSON_LINES):
-                return binary_tables.read_rows(context, file, kind, path, sheet)
-            if (size := file.stat().st_size) > TEXT_BYTES_MAX:
-                raise ValueError(f"{path} has {size_text(size)}: at most {size_text(TEXT_BYTES_MAX)} are read")
-            text = decode_text(file.read_bytes(), encoding, path)
-        if kind is kinds.JSON_LINES:
-            return json_tables.read_json_lines(text, path)
-        if kind is kinds.JSON:
-            return json_tables.read_json(text, path)
-        return _result(context, delimited.read_text(text, path, spelling, header=header, skip=skip))
+        return read_file(context, path, spelling, sheet=sheet, header=header, encoding=encoding, skip=skip)
 
     @activity
     def Parse(
@@ -225,3 +211,32 @@ def _result(context: Context, table: ColumnTable) -> Rows:
 
 def _json(value: Any, indent: int | None = None) -> str:
     return json.dumps(value, ensure_ascii=False, indent=indent, default=json_cell)
+
+
+def read_file(
+    context: Context,
+    path: str,
+    spelling: ValueFormat,
+    *,
+    sheet: str = "",
+    header: bool = True,
+    encoding: str = "utf-8, windows-1252",
+    skip: int = 0,
+) -> Rows:
+    """Implement `Table.Read`. Raises ValueError and OSError."""
+    kinds = formats.TableFormat
+    with formats.open_table(existing_file(context, path), path, encoding) as (file, kind):
+        if skip < 0 or (skip and kind not in (kinds.TEXT, kinds.SPREADSHEET)):
+            raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
+        if kind is kinds.SPREADSHEET:
+            return _result(context, sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip))
+        if kind not in (kinds.TEXT, kinds.JSON, kinds.JSON_LINES):
+            return binary_tables.read_rows(context, file, kind, path, sheet)
+        if (size := file.stat().st_size) > TEXT_BYTES_MAX:
+            raise ValueError(f"{path} has {size_text(size)}: at most {size_text(TEXT_BYTES_MAX)} are read")
+        text = decode_text(file.read_bytes(), encoding, path)
+    if kind is kinds.JSON_LINES:
+        return json_tables.read_json_lines(text, path)
+    if kind is kinds.JSON:
+        return json_tables.read_json(text, path)
+    return _result(context, delimited.read_text(text, path, spelling, header=header, skip=skip))

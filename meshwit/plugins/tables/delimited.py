@@ -38,10 +38,14 @@ _HINT = re.compile(r"sep=(.)\s*", re.IGNORECASE)
 _HEAD_ROWS: Final = 500
 _R_HEADER = re.compile(r'"[^"\n]+"(?:(?: "[^"\n]+")+\r?\n|\r?\n"[^"\n]+" \S)')
 """The start of what R's `write.table` writes by default."""
-_NUMPY_HEADER = re.compile(r"# (.+)\n(-?\d\.\d{18}e[-+]\d+([,;\t]).*)")
+_NUMPY_HEADER = re.compile(r"((?:#.*\n)*?)# (?!of )(.+)\n( *[-+]?(?:[\d.]+(?:e[-+]\d+)?|nan|inf) *([,;\t]).*)")
+"""What `numpy.savetxt` writes: comments, of which the last has the names, and numbers."""
+_NUMPY_ROW = re.compile(r"(?:[-+\d.e,;\s]|nan|inf)*")
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
 _PADDING = re.compile(r"(?<!\0)\0{1,64}(?=[,;\t|\"\r\n])")
 """Padding in fixed-width exports."""
+_FENCED = re.compile(r"```\w*\r?\n(.*\n)```\s*", re.DOTALL)
+"""A Markdown code block, as copied from a chat."""
 _COMMENTS = re.compile(r"# .*\n(?:#.*\n|\r?\n)*")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A formula-like string escaped with a leading quote; see `writing`."""
@@ -60,11 +64,12 @@ def read_text(text: str, what: str, spelling: ValueFormat, *, header: bool = Tru
         ValueError: names the line and the cause.
     """
     text = text.removeprefix("\ufeff").removesuffix("\x1a")  # DOS end-of-file marker
+    if fenced := _FENCED.fullmatch(text):
+        text = "\n" + fenced[1]
     if skip:
         above = list(islice(lines_of(text), skip))
         text = "\n" * len(above) + text[sum(map(len, above)) :]
-    if header and (found := _NUMPY_HEADER.match(text)) and found[1].count(found[3]) == found[2].count(found[3]):
-        text = text.removeprefix("# ")
+    text = _uncomment_names(text) if header else text
     text = without_count(text)
     if (drawn := barred_rows(text)) is not None:
         return table_of(drawn, what, spelling, header=header)
@@ -77,7 +82,7 @@ def read_text(text: str, what: str, spelling: ValueFormat, *, header: bool = Tru
     elif is_aligned(text) or not any(each in text for each in SEPARATORS):
         text, separator = with_tabs(text, what), "\t"
     elif header and _are_phrases(text):
-        warn("format-assumed", "the first line has no comma, so each line counts as one text", what)
+        warn("format-assumed", "the first line has no separator, so each line counts as one text", what)
         separator = "\t"
     else:
         separator = _detect_separator(text, spelling, header=header)
@@ -209,6 +214,14 @@ def _strip_nuls(text: str, what: str) -> str:
     return "\n".join(each.rpartition("\0")[2] for each in text.split("\n"))
 
 
+def _uncomment_names(text: str) -> str:
+    if (found := _NUMPY_HEADER.match(text)) is None:
+        return text
+    comments, names, row, separator = found.groups()
+    is_numpy = names.count(separator) == row.count(separator) and _NUMPY_ROW.fullmatch(row)
+    return comments + text[found.start(2) :] if is_numpy else text
+
+
 def _without_comments(text: str, what: str) -> str:
     """Blank out leading lines that start with `# `, unless the last one holds the column names."""
     comments = _COMMENTS.match(text)
@@ -224,13 +237,14 @@ def _without_comments(text: str, what: str) -> str:
 
 
 def _are_phrases(text: str) -> bool:
-    """True for a single column of phrases such as `Graz, Austria`: a space follows each comma, and no number stands
-    alone."""
+    """True for a single column of phrases such as `Graz, Austria` or `red; blue`: a space follows each separator, and
+    no number stands alone."""
     name, *lines = (line.strip() for line in islice(lines_of(text, None), EXAMINED_ROWS)) if text else [""]
     below = "\n".join(lines)
-    if not name or "," in name or not lines or not lines[0] or re.search(r"[;\t|\"]|,(?! )", f"{name}\n{below}"):
+    if not (name and lines and lines[0]) or re.search(r"[,;|\t\"]", name) or re.search(r"[\t\"]|[,;|](?! )", below):
         return False
-    return ", " in below and not any(has_values(line.split(", ")) for line in lines)
+    cells = [re.split(r"[,;|] +", line) for line in lines]
+    return any(len(row) > 1 for row in cells) and not any(map(has_values, cells))
 
 
 def _rows(text: str, separator: str, what: str, quotes: str) -> Iterator[Row]:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from meshwit.lang.limits import DEFAULT_LIMITS
 from meshwit.lang.map_names import bare_name
 from meshwit.lang.types import describe
-from meshwit.plugins.collections.maps import json_problem
+from meshwit.plugins.collections.maps import json_problem, without_lone_surrogates
 from meshwit.plugins.tables.splitting import lines_of
 from meshwit.plugins.tables.writing import columns_of
 
@@ -47,10 +47,10 @@ def read_json_lines(text: str, what: str) -> list[dict[str, Any]]:
 
 
 def _decode(text: str, what: str, line: int = 0) -> Any:
+    place = f"{what}, line {line}" if line else what
     try:
-        return _DECODER.decode(text)
+        return _DECODER.decode(without_lone_surrogates(text, place))
     except json.JSONDecodeError as reason:
-        place = f"{what}, line {line}" if line else what
         raise ValueError(f"{place} is not valid JSON: {json_problem(reason, with_line=not line)}") from None
     except RecursionError:
         raise ValueError(f"{what} is nested too deeply") from None

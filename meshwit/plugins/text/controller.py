@@ -11,7 +11,7 @@ import decimal
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from meshwit.blob import size_text
@@ -42,6 +42,17 @@ _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
 _PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9})f?)?|:N(\d))?")
 
 
+def _check_template(arguments: Sequence[object]) -> None:
+    if arguments and isinstance(arguments[0], str):
+        values = tuple(value if isinstance(value, str) else 0 for value in arguments[1:])
+        list(_filled(arguments[0], values))
+
+
+def _check_pattern(arguments: Sequence[object]) -> None:
+    if len(arguments) > 1 and isinstance(arguments[1], str):
+        compiled(arguments[1], False)
+
+
 _HINTS = Hints(
     synonyms={
         "Text.Contains": "includes has",
@@ -54,7 +65,9 @@ _HINTS = Hints(
         "Text.Format": "sprintf tofixed",
         "Text.Split": "explode",
         "Text.Join": "implode",
-    }
+    },
+    checks={"Text.Format": _check_template}
+    | {f"Text.{name}": _check_pattern for name in ("Search", "Matches", "Groups", "ReplacePattern")},
 )
 
 

@@ -21,7 +21,8 @@ from meshwit.plugins.variables.numbers import comparisons
 
 _DATE = re.compile(
     r"(\d{4})[-/.](\d{1,2})[-/.](\d{1,2})"
-    r"(?:[ T](\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,7}))?)?\s*(Z|[+-]\d{2}:?\d{2})?)?\s*"
+    r"(?:[ T](\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,12}))?)?"
+    r"\s*(Z|UTC|GMT|\+0000 UTC|[+-]\d{2}(?::?\d{2})?)?)?\s*"
 )
 
 
@@ -43,11 +44,11 @@ def parse_date(text: str, *, offset: bool) -> datetime.datetime:
 
 
 def _zone(text: str | None) -> datetime.tzinfo:
-    if text in (None, "Z"):
+    if text in (None, "Z", "UTC", "GMT", "+0000 UTC"):
         return datetime.UTC
     assert text is not None
     digits = text[1:].replace(":", "")
-    delta = datetime.timedelta(hours=int(digits[:2]), minutes=int(digits[2:]))
+    delta = datetime.timedelta(hours=int(digits[:2]), minutes=int(digits[2:] or 0))
     return datetime.timezone(-delta if text[0] == "-" else delta)
 
 
