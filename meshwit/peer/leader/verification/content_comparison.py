@@ -1,6 +1,6 @@
-"""Compares two files: images and videos by their pixels, archives by their members, and text by its numbers.
+"""Compares two files: pictures by their pixels, archives by their members, and text by its numbers. Adapter.
 
-Adapter. The member's file determines the format, so a lender chooses no decoder.
+The member's file determines the format, so a lender chooses no decoder.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ class IncomparableError(Exception):
     """This device cannot compare two results; the message says why."""
 
 
-class Part(NamedTuple):
+class ResultPart(NamedTuple):
     """A piece of a result that is compared on its own: a file, standard output, or an entry of a map.
 
     Attributes:
@@ -36,13 +36,13 @@ class Comparison(Protocol):
     def shape(self, value: Any) -> Hashable:
         """What kind of result a value is, whatever its item; None for one that reports a failure."""
 
-    def parts(self, value: Any) -> Mapping[Part, object]:
+    def parts(self, value: Any) -> Mapping[ResultPart, object]:
         """The contents of a value that has a shape."""
 
-    def files(self, value: Any) -> Set[Part]:
+    def files(self, value: Any) -> Set[ResultPart]:
         """The parts of a value that are files with content."""
 
-    def differences(self, own: Any, other: Any) -> dict[Part, str]:
+    def differences(self, own: Any, other: Any) -> dict[ResultPart, str]:
         """Describe each part that is not equal within the tolerances. Raises IncomparableError."""
 
 
@@ -119,8 +119,8 @@ class Check:
     claimed: Any
     first: Any = None
     members: list[PeerId] = field(default_factory=list)
-    disputed: dict[Part, str] = field(default_factory=dict)
-    varying: set[Part] = field(default_factory=set)
+    disputed: dict[ResultPart, str] = field(default_factory=dict)
+    varying: set[ResultPart] = field(default_factory=set)
 
     def add_run(self, member: PeerId, value: Any, comparison: Comparison) -> None:
         """Compare a member's result. Raises IncomparableError."""

@@ -19,7 +19,7 @@ from meshwit.codec import Codec
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
-from meshwit.peer.leader.verification.loans import IncomparableError, Part
+from meshwit.peer.leader.verification.loans import IncomparableError, ResultPart
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.workspace.entries import Content, EntryKind, PathEntry, StoredContent, content_size
 from meshwit.workspace.paths import is_bytecode
@@ -34,8 +34,8 @@ TOLERANCES: Final = {2: 1e-2, 4: 1e-4, 8: 1e-9}
 """Relative, by the bytes of a floating-point number."""
 EXCERPT_CHARS: Final = 48
 _UNUSUAL_PATH: Final = re.compile(rb"(^|/)([./]|$)|[\\:\0]")
-_WHOLE: Final = Part("the value", "value")
-_STDOUT: Final = Part("stdout", "stdout")
+_WHOLE: Final = ResultPart("the value", "value")
+_STDOUT: Final = ResultPart("stdout", "stdout")
 _OF_THE_RUN: Final = ("seconds", "device", "stderr")
 """Entries in the row of a program that differ from run to run."""
 
@@ -55,17 +55,17 @@ class ValueComparison:
         wire = self._codec.registered(type(value))
         return (wire.tag, self.shape(wire.encode(value))) if wire else type(value).__name__
 
-    def parts(self, value: Any) -> dict[Part, object]:
+    def parts(self, value: Any) -> dict[ResultPart, object]:
         """The entries of a map, or else the whole value."""
         if isinstance(value, dict) and value and all(isinstance(key, str) for key in value):
-            return {Part(repr(key), ("entry", key)): content for key, content in value.items()}
+            return {ResultPart(repr(key), ("entry", key)): content for key, content in value.items()}
         return {_WHOLE: value}
 
-    def files(self, value: Any) -> set[Part]:
+    def files(self, value: Any) -> set[ResultPart]:
         """See `Comparison`."""
         return {part for part, content in self.parts(value).items() if isinstance(content, Blob) and content.size}
 
-    def differences(self, own: Any, other: Any) -> dict[Part, str]:
+    def differences(self, own: Any, other: Any) -> dict[ResultPart, str]:
         """See `Comparison`."""
         ours, theirs, found = self.parts(own), self.parts(other), {}
         for part in ours | theirs:
@@ -122,7 +122,7 @@ class RunComparison(ValueComparison):
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
         return len(value), changes, ValueComparison(self._codec).shape(row)
 
-    def parts(self, value: Any) -> dict[Part, object]:
+    def parts(self, value: Any) -> dict[ResultPart, object]:
         """Standard output, each changed path, and the parts of a script's value."""
         reply, contents, row = _read_run(value)
         changes = {
@@ -131,7 +131,7 @@ class RunComparison(ValueComparison):
         }
         return {_STDOUT: contents[None], **changes, **super().parts(row)}
 
-    def files(self, value: Any) -> set[Part]:
+    def files(self, value: Any) -> set[ResultPart]:
         """See `Comparison`."""
         return {
             _path_part(path)
@@ -164,8 +164,8 @@ def _moved_from(path: bytes, entry: PathEntry) -> bytes:
     return b"" if entry.source == path else entry.source
 
 
-def _path_part(path: bytes) -> Part:
-    return Part(repr(path.decode(errors="surrogateescape")), _path_shape(path))
+def _path_part(path: bytes) -> ResultPart:
+    return ResultPart(repr(path.decode(errors="surrogateescape")), _path_shape(path))
 
 
 def _path_shape(path: bytes) -> Hashable:

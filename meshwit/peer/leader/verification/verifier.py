@@ -26,7 +26,7 @@ from meshwit.peer.leader.verification.loans import (
     Comparison,
     IncomparableError,
     Loan,
-    Part,
+    ResultPart,
 )
 from meshwit.peer.leader.verification.sampling import draw, sampling_chance
 from meshwit.peer.sched.ledger import ItemState
@@ -197,7 +197,9 @@ class ResultVerifier:
         self._dismiss(step.run, loan.peer, reason, now)
         self._discard(step, loan, reason, now)
 
-    def _confirm_mismatch(self, step: BorrowingStep, check: Check, item: int, files: Set[Part], now: float) -> None:
+    def _confirm_mismatch(
+        self, step: BorrowingStep, check: Check, item: int, files: Set[ResultPart], now: float
+    ) -> None:
         lender = check.loan.lender
         runs, devices = len(check.members), count_text(len(set(check.members)), "device")
         mismatch = f"sent a result for item {item} that differs from {runs} equal runs on {devices} of this mesh"
