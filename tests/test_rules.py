@@ -100,7 +100,7 @@ for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.
     FLOORS[name] = FLOORS[name] | {"meshwit.programs", "meshwit.workspace"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
 FLOORS["meshwit.environments"] = SHARED | {"meshwit.bench"}
-for name in ("peer", "peer.exec", "peer.leader", "peer.protocol", "peer.worker", "plugins"):
+for name in ("peer", "peer.exec", "peer.leader", "peer.protocol", "peer.worker", "plugins", "pycall"):
     FLOORS[f"meshwit.{name}"] = FLOORS[f"meshwit.{name}"] | {"meshwit.environments"}
 SHARED_MAY = {"meshwit.lang.control", *SHARED}
 """What the shared names may import: `Failure` crosses between peers."""

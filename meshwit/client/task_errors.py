@@ -12,6 +12,7 @@ from meshwit.outcome import TaskFault
 
 process_died = lazy_module("meshwit.client.process_died")
 _UNDEFINED: Final = re.compile(r"name '(\w+)' is not defined")
+_NO_ATTRIBUTE: Final = re.compile(r"'(\w+)' object has no attribute '(\w+)'")
 _FRAME: Final = re.compile(r'  File "(.+)", line (\d+)')
 
 
@@ -62,6 +63,8 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
         reason.add_note(
             f"the program has a global `{name}`: to send it with a function, name it in the function's code"
         )
+    if name := _added_attribute(reason):
+        reason.add_note(f"the program has added `{name}`, which tasks do not repeat: do that in an `initializer`")
     reason.add_note(f"where it ran:\n{_with_source(lines)}")
     return reason
 
@@ -74,6 +77,21 @@ def _missing_global(reason: BaseException, lines: str) -> str:
     elif type(reason) is KeyError and reason.args and "globals()[" in lines:
         name = reason.args[0]
     return name if isinstance(name, str) and name in vars(sys.modules["__main__"]) else ""
+
+
+def _added_attribute(reason: BaseException) -> str:
+    """The attribute that a task missed on a package's class, although it exists here, such as a pandas accessor."""
+    if type(reason) is AttributeError and (found := _NO_ATTRIBUTE.match(str(reason))):
+        for package, module in sys.modules.copy().items():
+            kind = getattr(module, "__dict__", {}).get(found[1]) if "." not in package else None
+            if isinstance(kind, type) and any(_is_of_program(vars(base).get(found[2])) for base in kind.__mro__):
+                return f"{found[1]}.{found[2]}" if kind.__module__ != "__main__" else ""
+    return ""
+
+
+def _is_of_program(value: object) -> bool:
+    parts = value, *getattr(value, "__dict__", {}).values()
+    return any(getattr(part, "__module__", "") == "__main__" for part in parts)
 
 
 def _with_source(lines: str) -> str:

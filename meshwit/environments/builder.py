@@ -14,6 +14,7 @@ from typing import Final
 
 from meshwit.bench.sizes import rough_size
 from meshwit.environments.descriptions import BuildError, PackagePin
+from meshwit.environments.indexes import pip_indexes, public_address, uv_indexes
 from meshwit.environments.installer import DISK_FULL, run_uv
 from meshwit.environments.inventory import Inventory
 from meshwit.environments.recipes import EnvironmentRecipe, wheel_name
@@ -60,6 +61,7 @@ class _Build:
     ) -> None:
         self._store, self._recipe, self._fetch, self._report = store, recipe, fetch, report
         self._folder, self._scratch = store.folder / recipe.key, store.folder / f"scratch-{uuid.uuid4().hex[:8]}"
+        self._indexes: list[str] = []
         self._transfers = asyncio.Semaphore(TRANSFERS_MAX)
 
     async def run(self) -> EnvironmentLease:
@@ -130,6 +132,8 @@ class _Build:
         recipe = self._recipe
         if private := [each for each in pins if each.is_private]:
             raise BuildError(f"the caller's copy of {_listed(private)} is unusable here, and is not from an index")
+        if pins or recipe.unpinned:
+            self._choose_indexes(_listed(pins) or _abridged(recipe.unpinned))
         (self._scratch / "pins.txt").write_text("\n".join(_exact([*recipe.pins, *recipe.inherited])), encoding="utf-8")
         if pins:  # with dependencies, since the wheels for this platform may have others
             self._report(f"downloading {_listed(pins)}")
@@ -141,12 +145,22 @@ class _Build:
             except BuildError:  # what a script declares outranks what the caller happens to have
                 await self._install(recipe.unpinned, "--only-binary=:all:")
 
+    def _choose_indexes(self, packages: str) -> None:
+        """Use all indexes of the caller, since another one may have an unrelated package of the same name."""
+        for_pip = {public_address(url): url for url in pip_indexes()}
+        further = sorted(set(self._recipe.indexes).difference(map(public_address, uv_indexes())))
+        if lacking := [address for address in further if address not in for_pip]:
+            raise BuildError(f"{packages} may come from the caller's index {lacking[0]}, which is not configured here")
+        self._indexes = [for_pip[address] for address in further]
+
     async def _install(self, requirements: Sequence[str], *options: str) -> None:
         (self._scratch / "wanted.txt").write_text("\n".join(requirements), encoding="utf-8")
         if sys.dont_write_bytecode:  # otherwise imports compile only what is used
             options += ("--compile-bytecode",)
         python = self._folder / SYSTEM.venv_python
-        await run_uv(self._scratch, "pip", "install", f"--python={python}", *options, "-r", "wanted.txt")
+        await run_uv(
+            self._scratch, "pip", "install", f"--python={python}", *options, "-r", "wanted.txt", indexes=self._indexes
+        )
 
 
 def _size(pins: Sequence[PackagePin]) -> int:
@@ -154,7 +168,7 @@ def _size(pins: Sequence[PackagePin]) -> int:
 
 
 def _exact(pins: Sequence[PackagePin]) -> list[str]:
-    return [f"{each.name}=={each.public_version}" for each in pins]
+    return [f"{pin.name}=={pin.public_version if pin.variant and not pin.is_exact else pin.version}" for pin in pins]
 
 
 def _listed(pins: Sequence[PackagePin]) -> str:

@@ -1,17 +1,22 @@
-"""Describes the environment of this process. Every stream pays for this, so it reads no package metadata."""
+"""Describes the environment of this process. Every stream pays for this, so it reads little package metadata."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache, lru_cache
 from pathlib import Path
 from types import FunctionType, ModuleType
 
-from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, DeclaredNeeds
+from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, DeclaredNeeds, PackagePin
+from meshwit.environments.indexes import configured_indexes
 from meshwit.environments.script_metadata import read_metadata
+from meshwit.lazy import lazy_module
+
+inventory = lazy_module("meshwit.environments.inventory")
 
 
 def describe_caller(
@@ -21,10 +26,38 @@ def describe_caller(
     folders = package_folders()
     available = _top_level_names(folders, stamp := stamp_of(folders))
     modules = () if declared else filter(None, map(sys.modules.get, ("__main__", *own_modules)))
-    used = {_origin(value) for each in modules for value in _own_values(each)}
+    used = {origin_of(value) for each in modules for value in _own_values(each)}
     imported = tuple(each for each in available if each in used)
     needs = declared or _main_metadata()
-    return CallerPython(THIS_PYTHON, sys.executable, folders, stamp, available, imported, needs, sends_bytecode)
+    loaded = tuple(name for name in available if name in sys.modules)
+    providers = _plugin_modules(folders, stamp).items()
+    plugins = {group: found for group, names in providers if (found := tuple(sorted(names & sys.modules.keys())))}
+    return CallerPython(
+        version=THIS_PYTHON,
+        executable=sys.executable,
+        folders=folders,
+        stamp=stamp,
+        available=available,
+        imported=imported,
+        declared=needs,
+        sends_bytecode=sends_bytecode,
+        loaded=loaded,
+        plugins=plugins,
+        indexes=_indexes(),
+    )
+
+
+def source_packages() -> dict[str, list[PackagePin]]:
+    """The packages that were installed from a folder or a repository, by top-level module."""
+    return _source_packages(folders := package_folders(), stamp_of(folders))
+
+
+def editable_metadata(modules: Iterable[str]) -> dict[str, Path]:
+    """The metadata files of the editable packages that provide these top-level modules, by their relative paths."""
+    wanted, folders = set(modules), package_folders()
+    found = _editable_packages(folders, stamp_of(folders)).items() if wanted else ()
+    files = (info / name for info, names in found if names & wanted for name in ("METADATA", "entry_points.txt"))
+    return {f"{file.parent.name}/{file.name}": file for file in files if file.is_file()}
 
 
 def package_folders() -> tuple[str, ...]:
@@ -49,6 +82,51 @@ def _top_level_names(folders: tuple[str, ...], _stamp: object) -> tuple[str, ...
     return tuple(sorted(filter(str.isidentifier, names - {"meshwit", "__pycache__"})))
 
 
+@lru_cache(1)
+def _source_packages(folders: tuple[str, ...], _stamp: object) -> dict[str, list[PackagePin]]:
+    found: dict[str, list[PackagePin]] = {}
+    for info, origin in _read_metadata(folders, "direct_url.json"):
+        if re.search(r'"(dir|vcs)_info"', origin) and not re.search(r'"editable":\s*true', origin):
+            package = inventory.InstalledPackage(Path(info))
+            is_used = inventory.inventory_of(folders).packages[package.name].info == package.info
+            for module in package.modules if is_used and package.pin.source and package.name != "meshwit" else ():
+                found.setdefault(module, []).append(package.pin)
+    return found
+
+
+@lru_cache(1)
+def _editable_packages(folders: tuple[str, ...], _stamp: object) -> dict[Path, set[str]]:
+    """The likely top-level modules for each metadata folder: editable packages do not record their files."""
+    origins = _read_metadata(folders, "direct_url.json")
+    infos = [Path(info) for info, origin in origins if re.search(r'"editable":\s*true', origin)]
+    listed = dict(_read_metadata(folders, "top_level.txt")) if infos else {}
+    return {info: {info.name.partition("-")[0], *listed.get(str(info), "").split()} for info in infos}
+
+
+@lru_cache(1)
+def _plugin_modules(folders: tuple[str, ...], _stamp: object) -> dict[str, set[str]]:
+    found: dict[str, set[str]] = {}
+    for _, text in _read_metadata(folders, "entry_points.txt"):
+        for group, entries in re.findall(r"(?ms)^\[(.+?)\](.*?)(?=^\[|\Z)", text):
+            if not group.endswith("_scripts"):
+                found.setdefault(group, set()).update(set(re.findall(r"=\s*(\w+)", entries)) - {"meshwit"})
+    return found
+
+
+def _read_metadata(folders: tuple[str, ...], name: str) -> Iterator[tuple[str, str]]:
+    """The metadata folder and the text of each package's file with this name."""
+    for folder in folders:
+        with contextlib.suppress(OSError):
+            for info in (os.path.join(folder, entry) for entry in os.listdir(folder) if entry.endswith(".dist-info")):
+                with contextlib.suppress(OSError, ValueError), open(os.path.join(info, name), encoding="utf-8") as file:
+                    yield info, file.read()
+
+
+@cache
+def _indexes() -> tuple[str, ...]:
+    return configured_indexes(Path(sys.prefix).parent if sys.prefix != sys.base_prefix else None)
+
+
 def _own_values(module: ModuleType) -> list[object]:
     names = vars(module).copy()
     shell = getattr(names.get("get_ipython"), "__self__", None)
@@ -56,7 +134,8 @@ def _own_values(module: ModuleType) -> list[object]:
     return [value for name, value in names.items() if name not in injected]
 
 
-def _origin(value: object) -> str:
+def origin_of(value: object) -> str:
+    """The top-level module that a module, definition or instance belongs to."""
     kind = type(value)  # `isinstance` would evaluate lazy proxies
     if issubclass(kind, ModuleType):
         name = object.__getattribute__(value, "__dict__").get("__name__")

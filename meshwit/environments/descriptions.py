@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import sysconfig
 from typing import Annotated, Final
@@ -13,6 +14,7 @@ BUILDS_ENVIRONMENTS: Final = "python.environments"
 DEFAULT_BYTES_MAX: Final = 20 * 10**9
 """Room for two or three environments with a CUDA stack."""
 THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED")))
+FOLDER: Final = "folder"
 _Word = Annotated[str, msgspec.Meta(pattern=r"\A\w[\w.+!-]*\Z")]
 """Safe in file names and arguments."""
 
@@ -45,6 +47,9 @@ class CallerPython(msgspec.Struct, frozen=True):
         available: the top-level modules there.
         imported: those that its own code refers to.
         sends_bytecode: its calls load only in this version of Python.
+        loaded: those of the available modules that it has imported.
+        plugins: those of the loaded modules that provide entry points, by group.
+        indexes: its package indexes other than PyPI.
     """
 
     version: _Word
@@ -55,6 +60,9 @@ class CallerPython(msgspec.Struct, frozen=True):
     imported: tuple[str, ...] = ()
     declared: DeclaredNeeds = DeclaredNeeds()
     sends_bytecode: bool = False
+    loaded: tuple[str, ...] = ()
+    plugins: dict[str, tuple[str, ...]] = {}
+    indexes: tuple[str, ...] = ()
 
 
 class PackagePin(msgspec.Struct, frozen=True):
@@ -64,6 +72,8 @@ class PackagePin(msgspec.Struct, frozen=True):
         tags: of the wheel that can be made from its files; empty if none can.
         digest: differs between builds of one version.
         is_private: it came from a file or URL, so a package of this name in an index may be unrelated.
+        source: `FOLDER` or a commit if it was built from there. Its version then says nothing about its contents.
+        is_exact: an index must provide this very version, with its local part.
     """
 
     name: _Word
@@ -72,11 +82,23 @@ class PackagePin(msgspec.Struct, frozen=True):
     size: int = 0
     digest: str = ""
     is_private: bool = False
+    source: str = ""
+    is_exact: bool = False
 
     @property
     def public_version(self) -> str:
         """Without a local part such as `+cpu`, which describes one device."""
         return self.version.partition("+")[0]
+
+    @property
+    def variant(self) -> str:
+        """The hardware that the local part of its version names, such as `cu124`; empty if it names none."""
+        found = re.match(r"cpu|cu(da)?\d+|rocm[\d.]*\d|xpu", self.version.partition("+")[2])
+        return found[0] if found and not self.source else ""
+
+    def has_contents_of(self, other: PackagePin) -> bool:
+        """True if the files are equal, or were built from one commit."""
+        return self.digest == other.digest or self.source == other.source not in ("", FOLDER)
 
 
 class PinnedPackages(msgspec.Struct, frozen=True):

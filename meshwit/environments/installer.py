@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sysconfig
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -37,13 +38,15 @@ def find_uv() -> str | None:
     return shutil.which("uv", path=os.pathsep.join(filter(None, folders)))
 
 
-async def run_uv(scratch: Path, *arguments: str) -> None:
+async def run_uv(scratch: Path, *arguments: str, indexes: Sequence[str] = ()) -> None:
     """Run uv in a folder that also takes its cache, which would otherwise grow without bound. Raises BuildError."""
     if (program := find_uv()) is None:
         raise BuildError("uv is not installed")
     variables = {**os.environ, "UV_CACHE_DIR": str(scratch / "cache"), "UV_LINK_MODE": "hardlink", "NO_COLOR": "1"}
     if "PIP_INDEX_URL" in variables:
         variables.setdefault("UV_INDEX_URL", variables["PIP_INDEX_URL"])
+    if indexes:  # not as arguments, since they may hold passwords
+        variables["UV_INDEX"] = " ".join([*variables.get("UV_INDEX", "").split(), *indexes])
     with tempfile.TemporaryFile() as output:
         with subprocess.Popen(
             [program, "--quiet", *arguments],

@@ -15,7 +15,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from meshwit.environments.caller import stamp_of
-from meshwit.environments.descriptions import PackagePin, PinnedPackages
+from meshwit.environments.descriptions import FOLDER, PackagePin, PinnedPackages
 
 
 class InstalledPackage:
@@ -61,7 +61,13 @@ class InstalledPackage:
             sum(int(size) for _, _, size in records if size.isdecimal()),
             hashlib.blake2b(repr(content).encode(), digest_size=8).hexdigest(),
             is_private=bool(self.read("direct_url.json")) and self.read("INSTALLER").strip() != "conda",
+            source=self._source(),
         )
+
+    def _source(self) -> str:
+        origin = "" if self.read("INSTALLER").strip() == "conda" else self.read("direct_url.json")
+        commit = re.search(r'"commit_id":\s*"(\w+)"', origin)
+        return commit[1] if commit else FOLDER * ('"dir_info"' in origin)
 
 
 class Inventory:

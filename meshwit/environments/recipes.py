@@ -33,6 +33,7 @@ class EnvironmentRecipe(msgspec.Struct, frozen=True):
         version: its version as `THIS_PYTHON`; empty for a range.
         layers: folders that are searched after its own packages; they provide the `inherited` ones.
         runtime: the folder of the peer's meshwit, which its worker processes must run too.
+        indexes: the caller's, which downloads must use too.
     """
 
     python: str
@@ -42,6 +43,7 @@ class EnvironmentRecipe(msgspec.Struct, frozen=True):
     unpinned: tuple[str, ...] = ()
     inherited: tuple[PackagePin, ...] = ()
     runtime: str = meshwit.__path__[0]
+    indexes: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:
@@ -69,13 +71,45 @@ def peer_suffices(caller: CallerPython, needed: PinnedPackages) -> bool:
         _allows(caller, THIS_PYTHON)
         and not own.pinned((), caller.declared.requirements, {}).unpinned
         and all(
+            (here := own.packages.get(pin.name)) and here.pin.has_contents_of(pin) for pin in needed.pins if pin.source
+        )
+        and all(
             here and here.pin.public_version.split(".")[:2] == pin.public_version.split(".")[:2] for pin, here in roots
         )
     )
 
 
-def recipe_for(caller: CallerPython, needed: PinnedPackages, *, is_local: bool) -> EnvironmentRecipe | None:
+def recipe_for(
+    caller: CallerPython, needed: PinnedPackages, *, is_local: bool, has_gpu: bool = False
+) -> EnvironmentRecipe | None:
     """The recipe; None if it would equal the peer's environment. `is_local` if the caller is on this device."""
+    if not is_local:
+        needed = msgspec.structs.replace(needed, pins=_choose_variant(needed.pins, has_gpu=has_gpu))
+    recipe = _choose_packages(caller, needed, is_local=is_local)
+    return recipe and msgspec.structs.replace(recipe, indexes=caller.indexes)
+
+
+def _choose_variant(pins: tuple[PackagePin, ...], *, has_gpu: bool) -> tuple[PackagePin, ...]:
+    """Builds for different hardware do not work together, so all come from the caller, or all are this device's."""
+    installed = inventory_of(package_folders()).packages
+    own = {pin.name: installed[pin.name].pin for pin in pins if pin.name in installed}
+    family = [pin for pin in pins if pin.variant or (pin.name in own and own[pin.name].variant)]
+    present = [own[pin.name] for pin in family if pin.name in own]
+    if all(pin.name in own and own[pin.name].public_version == pin.public_version for pin in family):
+        return pins
+    callers, variant = max(pin.variant for pin in family), max((pin.variant for pin in present), default="")
+    if not present:
+        keeps_own = has_gpu and callers == "cpu"
+    else:  # PyPI's builds for CUDA name no variant
+        keeps_own = variant not in (callers, "cpu") and (has_gpu or bool(variant))
+    chosen = {pin: msgspec.structs.replace(pin, is_exact=bool(wheel_name(pin, THIS_PYTHON))) for pin in family}
+    for pin in family if keeps_own else ():
+        version = f"{pin.public_version}+{variant}" if variant else pin.public_version
+        chosen[pin] = PackagePin(pin.name, version, size=pin.size, is_exact=True)
+    return tuple(chosen.get(pin, pin) for pin in pins)
+
+
+def _choose_packages(caller: CallerPython, needed: PinnedPackages, *, is_local: bool) -> EnvironmentRecipe | None:
     if not _allows(caller, caller.version):  # its versions may not exist for another Python
         roots = [each.name for each in needed.pins if each.name in needed.roots and not each.is_private]
         declared = [str(each) for each in applicable(caller.declared.requirements, {}) if each.name != "meshwit"]
@@ -114,6 +148,10 @@ def _supported_tags(python: str) -> frozenset[tags.Tag]:
 
 
 def _is_same(here: PackagePin, wanted: PackagePin) -> bool:
+    if wanted.source:
+        return here.has_contents_of(wanted)
+    if wanted.is_exact or ("+" in wanted.version and not wanted.variant):
+        return here.version == wanted.version
     is_other_build = wanted.is_private and here.tags == wanted.tags and here.digest != wanted.digest
     return here.public_version == wanted.public_version and not is_other_build
 

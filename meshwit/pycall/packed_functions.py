@@ -59,7 +59,7 @@ def parts_of(function: object) -> list[object] | None:
         seen.add(id(each))
         if type(each) is not FunctionType or each.__closure__ or each.__dict__ or each.__kwdefaults__:
             return None
-        if computes_names(each.__code__):
+        if computes_names(each.__code__) or "__subclasses__" in names_in(each.__code__):
             return None
         values = [each.__globals__.get(name, _ABSENT) for name in names_in(each.__code__)]
         values += each.__defaults__ or ()

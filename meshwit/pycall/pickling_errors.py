@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future
 from types import FunctionType
 from typing import Any
 
@@ -18,7 +19,9 @@ def annotate_pickling_error(
 ) -> Exception:
     """The pickling error, with a note naming the unpicklable object."""
     culprit = next(_culprits(function, arguments, named or {}), "")
-    if culprit:
+    if any(isinstance(value, Future) for value in (*arguments, *(named or {}).values())):
+        reason.add_note("a future cannot be an argument: pass its `result()`")
+    elif culprit:
         reason.add_note(f"{culprit} cannot leave this process: create it inside the function")
     return reason
 

@@ -249,8 +249,8 @@ class OperatingSystem(ABC):
     # Files
 
     def cache_folder(self) -> Path:
-        """The user's cache for meshwit."""
-        return Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
+        """The user's cache for meshwit. `MESHWIT_CACHE` moves it without moving those of other programs."""
+        return Path(os.environ.get("MESHWIT_CACHE") or platformdirs.user_cache_dir("meshwit", appauthor=False))
 
     def temporary_folders(self) -> list[Path]:
         """The system's folders for temporary files, the usual one first."""

@@ -41,6 +41,55 @@ def test_case(run, executor, case):
     assert outcome == "passed", outcome
 
 
+PLUGINS = {
+    "host": "FORMATS = []",
+    "unused": "import host\nhost.FORMATS.append('unused')",
+    "used": "import host\nhost.FORMATS.append('used')\nLEVEL = 1",
+    "unrelated": "LEVEL = 2",
+}
+IMPORTING = """
+import sys
+sys.path.append(sys.argv[1])
+import meshwit, host, unused, used, unrelated, own
+
+def formats():
+    return host.FORMATS, "unrelated" in sys.modules, sys.patched
+
+with meshwit.Executor() as executor:
+    print(executor.submit(formats).result(), used.LEVEL + unrelated.LEVEL)
+"""
+
+
+def test_imports_of_the_main_file_have_their_effects(run, tmp_path):
+    (packages := tmp_path / "site-packages").mkdir()
+    for name, code in PLUGINS.items():
+        (packages / f"{name}.py").write_text(code)
+    (tmp_path / "own.py").write_text("import sys\nsys.patched = True")
+    (tmp_path / "p.py").write_text(IMPORTING)
+    assert run(str(tmp_path / "p.py"), str(packages)).stdout == "(['unused', 'used'], False, True) 3\n"
+
+
+HINTS = """
+import meshwit, pandas
+
+@pandas.api.extensions.register_dataframe_accessor("geo")
+class Geo:
+    def __init__(self, frame):
+        pass
+
+with meshwit.Executor() as executor:
+    print(executor.submit(lambda: pandas.DataFrame().geo).exception().__notes__[0])
+    print(executor.submit(abs, executor.submit(abs, -1)).exception().__notes__[0])
+"""
+
+
+@pytest.mark.long
+def test_errors_name_a_missing_registration_and_a_future(run):
+    pytest.importorskip("pandas")
+    registration, future = run("-c", HINTS).stdout.splitlines()
+    assert "`DataFrame.geo`" in registration and "`result()`" in future
+
+
 STREAMS = """
 import logging, os, sys, meshwit
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import site
 import subprocess
 import sys
@@ -30,12 +32,22 @@ def publish(index, name, version, *requires, tag="py3-none-any", code="", files=
     with zipfile.ZipFile(file := folder / f"{name}-{version}-{tag}.whl", "w") as wheel:
         for path, text in content.items():
             wheel.writestr(path, text)
-        rows = [f"{path},,{len(text)}" for path, text in content.items()]
+        rows = [f"{path},sha256={_digest(text)},{len(text)}" for path, text in content.items()]
         wheel.writestr(f"{info}/RECORD", "\n".join([*rows, f"{info}/RECORD,,\n"]))
     (folder / "index.html").write_text(
         "".join(f'<a href="{each.name}">{each.name}</a>' for each in folder.glob("*.whl"))
     )
     return file
+
+
+def _digest(text):
+    return base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip("=")
+
+
+def install_from_folder(packages, name, version, **options):
+    """As after `pip install ./folder`."""
+    origin = {f"{name}-{version}.dist-info/direct_url.json": '{"dir_info": {}, "url": "file:///folder"}'}
+    install(packages, name, version, files=origin, **options)
 
 
 def install(packages, name, version, *requires, **options):

@@ -16,6 +16,7 @@ import pytest
 from meshwit.environments.builder import provide
 from meshwit.environments.caller import package_folders
 from meshwit.environments.descriptions import THIS_PYTHON, BuildError, CallerPython, DeclaredNeeds, PinQuery
+from meshwit.environments.indexes import configured_indexes
 from meshwit.environments.inventory import Inventory
 from meshwit.environments.recipes import EnvironmentRecipe, recipe_for
 from meshwit.environments.repacking import write_wheel
@@ -77,6 +78,54 @@ def test_what_the_peer_has_needs_no_environment(lab):
     install(lab.packages, "msgspec", f"{msgspec.__version__}+cpu")
     needed = Inventory([lab.packages, *package_folders()]).pinned(["msgspec", "pytest"], [], {})
     assert len(needed.pins) > 2 and recipe_for(CALLER, needed, is_local=False) is None
+
+
+@pytest.mark.parametrize(
+    ("here", "has_gpu", "expected"),
+    [
+        ({"core": "2.5+cu124"}, True, ["2.6+cu124", "0.21+cu124"]),
+        ({"core": "2.6+cu124"}, True, ["2.6+cu124", "0.21+cu124"]),
+        ({"core": "2.6+rocm6.2"}, False, ["2.6+rocm6.2", "0.21+rocm6.2"]),
+        ({}, True, ["2.6+rocm6.2", "0.21+rocm6.2"]),
+        ({"core": "2.6"}, False, ["2.6+cpu", "0.21+cpu"]),
+        ({}, False, ["2.6+cpu", "0.21+cpu"]),
+        ({"core": "2.5+cu118"}, True, None),
+    ],
+)
+def test_builds_for_different_hardware_are_never_mixed(lab, monkeypatch, here, has_gpu, expected):
+    """Without a variant of its own, a device gets the one that its index prefers."""
+    (own := lab.folder / "peer" / "site-packages").mkdir(parents=True)
+    monkeypatch.syspath_prepend(own)
+    for name, version in here.items():
+        install(own, name, version)
+    for name, version, *requires in (("core", "2.6"), ("vision", "0.21", "core")):
+        install(lab.packages, name, f"{version}+cpu", *requires)
+        for variant in ("cu124", "rocm6.2"):
+            publish(lab.index, name, f"{version}+{variant}", *requires)
+    needed = Inventory([lab.packages]).pinned(["vision"], [], {})
+    recipe = recipe_for(CALLER, needed, is_local=False, has_gpu=has_gpu)
+    with contextlib.nullcontext() if expected else pytest.raises(BuildError, match=r"\+cu118 is not in the package"):
+        assert versions(lab.build(recipe=recipe), "core", "vision") == expected
+
+
+def test_a_download_uses_the_indexes_of_the_caller(lab, monkeypatch):
+    private = lab.folder / "private"
+    install(lab.packages, "inhouse", "1.0", tag=FOREIGN)
+    publish(lab.index, "inhouse", "1.0", code="__version__ = 'stranger'")
+    publish(private, "inhouse", "1.0")
+    (lab.folder / "pyproject.toml").write_text(f'[[tool.uv.index]]\nurl = "{private.as_uri()}/"')
+    caller = msgspec.structs.replace(CALLER, indexes=configured_indexes(lab.packages))
+    recipe = recipe_for(caller, Inventory([lab.packages]).pinned(["inhouse"], [], {}), is_local=False)
+    with pytest.raises(BuildError, match="private, which is not configured here"):
+        lab.build(recipe=recipe)
+    monkeypatch.setenv("PIP_EXTRA_INDEX_URL", private.as_uri())
+    assert versions(lab.build(recipe=recipe), "inhouse") == ["1.0"]
+
+
+def test_the_address_of_an_index_has_no_credentials(monkeypatch):
+    monkeypatch.setenv("UV_INDEX", "lab=https://anna:secret@lab.example/simple/ https://pypi.org/simple")
+    found = configured_indexes()
+    assert "https://lab.example/simple" in found and "secret" not in str(found) and "pypi.org" not in str(found)
 
 
 def test_sources_are_the_cache_then_the_caller_then_the_index(lab):

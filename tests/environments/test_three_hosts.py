@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.environments.packages import FOREIGN, install, layered_python, publish
+from tests.environments.packages import FOREIGN, install, install_from_folder, layered_python, publish
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -129,7 +129,7 @@ def test_packages_that_do_not_matter_start_no_build(lab, caller):
     install(caller.packages, "driver", "7.0.1")
     install(caller.packages, "window", "1.0", tag=FOREIGN)
     before = built(lab.devices[1])
-    done = caller.run('import units, driver, window\nprint(on("d1", lambda: driver.__version__))')
+    done = caller.run('import units, driver, window\nunits, window\nprint(on("d1", lambda: driver.__version__))')
     assert (done.stdout, done.stderr, built(lab.devices[1])) == ("7.0\n", "", before)
     assert caller.run('import units, window\nprint(on("d1", lambda: units.__version__))').stdout == "3.0\n"
 
@@ -146,6 +146,69 @@ def read():
     install(caller.packages, "engine", "1.0")
     done = caller.run("import reader\npool = meshwit.Executor(initializer=reader.read)\nprint(on('d1', reader.read))")
     assert done.stdout == "read\n"
+
+
+PROBES = {
+    "an import": "try:\n    import extra\nexcept Exception:\n    extra = None\nfound = lambda: bool(extra)",
+    "an import in a call": "def found():\n    try: return bool(__import__('extra'))\n    except ImportError: return 0",
+    "a search": "import importlib.util\nfound = lambda: bool(importlib.util.find_spec('extra'))",
+    "an entry point": "from importlib import metadata\nfound = lambda: bool(metadata.entry_points(group='lab.extras'))",
+}
+
+
+@pytest.mark.parametrize("probe", PROBES)
+@pytest.mark.parametrize("place", ["module", "package"])
+def test_an_optional_package_that_the_caller_has_loaded_follows(lab, probe, place):
+    caller = Caller(lab, name := f"{place}{list(PROBES).index(probe)}")
+    install(caller.packages, "extra", "1.0", files={"extra-1.0.dist-info/entry_points.txt": "[lab.extras]\ne = extra"})
+    if place == "module":
+        (lab.shell.folder / f"{name}_probe.py").write_text(PROBES[probe])
+    else:
+        install(caller.packages, f"{name}_probe", "1.0", code=PROBES[probe])
+    code = f"import {name}_probe as probe\n__import__('extra')\nprint(on('d1', lambda: probe.found()))"
+    assert caller.run(code).stdout == "True\n"
+
+
+@pytest.mark.parametrize("version", ["0.1.0", "0.1.1.dev22+g98237"])
+def test_a_package_from_a_folder_is_compared_by_its_contents(lab, version):
+    name = f"lab{len(version)}"
+    caller = Caller(lab, name + "_caller")
+    install_from_folder(lab.packages, name, "0.1.0", code="VALUE = 'old'")
+    install_from_folder(caller.packages, name, version, code="VALUE = 'new'")
+    code = f"import {name}\nprint(on('d1', lambda: {name}.VALUE))"
+    assert caller.run(code).stdout == "new\n"
+    (lab.shell.folder / "fit.py").write_text(f"import {name}\nprint({name}.VALUE)")
+    assert lab.shell(f"""{caller.python} -m meshwit train --requires 'peer == "d1"' fit.py""").stdout == "new\n"
+
+
+def test_an_equal_package_from_a_folder_starts_no_build(lab, caller):
+    for packages in (lab.packages, caller.packages):
+        install_from_folder(packages, "equal", "1.0")
+    done = caller.run("import equal\nprint(on('d1', lambda: equal.__version__))")
+    assert (done.stdout, done.stderr) == ("1.0\n", "")
+
+
+@pytest.mark.parametrize("project", ["../editable", "."])
+def test_a_training_gets_the_packages_of_its_modules_and_editable_packages(lab, project):
+    caller = Caller(lab, name := f"editable{len(project)}")
+    (folder := lab.shell.folder / name / "run").mkdir(parents=True)
+    install(caller.packages, "deep", "3.0")
+    files = {
+        "fit.py": "from models.nets.wide import depth\nimport tools\nprint(depth, tools.VERSION)",
+        "models/nets/wide.py": "from .parts import depth",
+        "models/nets/parts.py": "try:\n    from deep import __version__ as depth\nexcept ImportError:\n    depth = 0",
+        f"{project}/src/tools/__init__.py": "from importlib import metadata\nVERSION = metadata.version('tools')",
+    }
+    for path, code in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_text(code)
+    origin = {"tools-4.0.dist-info/direct_url.json": '{"dir_info": {"editable": true}}'}
+    install(caller.packages, "tools", "4.0", files=origin | {"tools.pth": str((folder / project / "src").resolve())})
+    shutil.rmtree(caller.packages / "tools")
+    done = Shell(folder, lab.devices[0])(f"""{caller.python} -m meshwit train --requires 'peer != "d2"' fit.py""")
+    assert done.stdout == "3.0 4.0\n" * 2, done.stderr
+    code = "import tools\nprint(on('d1', lambda: tools.VERSION))"
+    assert caller.run(code).stdout == "4.0\n"
 
 
 @pytest.mark.skipif(not OTHER_PYTHON, reason="needs a second Python")
@@ -189,7 +252,7 @@ def test_a_device_that_cannot_build_says_why(lab, caller):
         "No module named 'nowhere'",
         "unknown is not in the package index",
         "native==1.0 has no wheel for this device",
-        "the package index cannot be reached",
+        f"native 1.0 may come from the caller's index {lab.index.as_uri()}, which is not configured here",
     ]
 
 
@@ -225,7 +288,7 @@ def test_inline_metadata_and_the_imports_of_a_training_script_follow(lab, caller
     (lab.shell.folder / "fit.py").write_text(metadata + script)
     done = lab.shell(f"{caller.python} -m meshwit train fit.py")
     assert done.stdout == "1.0 8.0\n" * 2, done.stderr
-    assert "d2 is left out" in done.stderr and "the package index cannot be reached" in done.stderr
+    assert "d2 is left out" in done.stderr and "which is not configured here" in done.stderr
 
 
 def test_the_owner_can_turn_it_off(lab, caller):

@@ -67,6 +67,15 @@ with elsewhere() as executor:
     executor.submit(lambda: torch.manual_seed(7).initial_seed()).result()
 with elsewhere() as executor:
     found["seed"] = executor.submit(torch.initial_seed).result()
+with elsewhere() as executor:
+    def settings():
+        return str(torch.ones(1).dtype), torch.is_grad_enabled(), torch.are_deterministic_algorithms_enabled()
+    torch.set_default_dtype(torch.float64)
+    torch.use_deterministic_algorithms(True)
+    with torch.no_grad():
+        found["settings"] = [executor.submit(settings).result()]
+    torch.set_default_dtype(torch.float32)
+    found["settings"].append(executor.submit(settings).result())
 print(json.dumps(found))
 """
 
@@ -107,3 +116,7 @@ def test_shared_tensors_are_refused(found):
 
 def test_a_seed_does_not_reach_the_next_executor(found):
     assert found["seed"] != 7
+
+
+def test_settings_follow(found):
+    assert found["settings"] == [["torch.float64", False, True], ["torch.float32", True, True]]

@@ -31,7 +31,8 @@ def ssh(device):
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
     (folder / "sshd").write_text(
         f"HostKey {folder}/key\nAuthorizedKeysFile {folder}/key.pub\nStrictModes no\nPidFile none\n"
-        f"SetEnv HOME={folder} TMPDIR={folder}/t SLURM_CONF={folder}/slurm.conf MESHWIT_BLENDER=\n"
+        f"SetEnv HOME={folder} TMPDIR={folder}/t SLURM_CONF={folder}/slurm.conf MESHWIT_BLENDER="
+        " SQUEUE_STATES=FAILED SCANCEL_PARTITION=absent\n"
     )
     private = "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /run && mkdir /run/sshd && exec "$@"', "sh"
     _start(device, *private, shutil.which("sshd"), "-D", "-f", folder / "sshd", port=22)

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import subprocess
 import time
 from importlib.util import find_spec
 
+import cloudpickle
 import psutil
 import pytest
 
+from meshwit.client.clusters import launchers
 from meshwit.client.clusters.cluster_files import ClusterSettings, ClusterStatus
+from meshwit.client.clusters.peer_script import PYTHON_VARIABLE
 from meshwit.client.clusters.scaling import Scaling
 from meshwit.peer.trust.membership import admits
 from meshwit.peer.trust.profile_store import read_membership
@@ -19,6 +24,7 @@ from tests.netlab import require_netlab
 from tests.programs import real_clusters
 from tests.programs.hosts import Shell
 
+OTHER_PYTHON = os.environ.get("MESHWIT_TEST_OTHER_PYTHON")
 NEEDS = {
     "ssh": shutil.which("sshd"),
     "slurm": shutil.which("slurmd"),
@@ -100,6 +106,48 @@ def test_work_that_only_the_cluster_can_run_waits_for_a_peer(cluster):
         wait_for(lambda: set(home.peers()) == {"d0"}, "the idle peer is forgotten", home, patience_s=90)
         output = shell(f"{command} 2>&1", code).stdout
         assert "waiting for a peer of the cluster lab" in output and expected in output, output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
+def test_a_task_finds_the_cache_of_its_account(cluster):
+    _, home, node, shell, add = cluster
+    home.tell(*add, patience_s=200)
+    assert (
+        shell("each --requires cluster 'echo ${XDG_CACHE_HOME:-~/.cache} #' ::: 1").stdout == f"{node.folder}/.cache\n"
+    )
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not OTHER_PYTHON, reason="needs a second Python")
+def test_the_call_for_dask_and_ray_loads_in_another_python():
+    call = cloudpickle.dumps(launchers._remote_call(f"${PYTHON_VARIABLE} -c 'print(6 * 7)'"))
+    code = "import pickle, sys; print(pickle.load(sys.stdin.buffer)(), end='')"
+    assert subprocess.check_output([OTHER_PYTHON, "-S", "-c", code], input=call) == b"42\n"
+
+
+@pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
+def test_slurm_jobs_are_followed_on_the_cluster_that_took_them(tmp_path, monkeypatch):
+    """The stand-ins answer as in the manuals of these commands; a second cluster would need an accounting database."""
+    programs = {
+        "sbatch": 'case "$*" in *--parsable*) echo "7;far";; *) echo Submitted batch job 7 on cluster far;; esac',
+        "squeue": 'case "$SQUEUE_PARTITION $*" in " "*--all*--clusters=far*) '
+        'printf "CLUSTER: far\\n7 PENDING Priority\\n";; esac',
+        "scancel": 'echo "$*" >> ~/cancelled',
+    }
+    for name, code in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{code}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("SQUEUE_PARTITION", "other")
+    settings = ClusterSettings(kind="slurm", name="a", tag="00", sbatch=["--clusters=far"])
+    launcher = launchers.SlurmLauncher(settings)
+    launcher.submit("peer", "")
+    assert launcher.poll() == {"peer": ("queued (Priority)", False)}
+    launcher.cancel("peer")
+    launchers.SlurmLauncher(settings).cancel("peer")  # after a restart of the supervisor
+    assert (tmp_path / "cancelled").read_text().count("--clusters=far") == 4
 
 
 def scaling():

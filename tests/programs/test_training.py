@@ -7,6 +7,8 @@ from importlib.util import find_spec
 
 import pytest
 
+from meshwit.client.training.group import choose_system
+from meshwit.peer.control.views import PeerView
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -85,3 +87,77 @@ def test_the_last_checkpoint_of_a_failing_rank_comes_back(elsewhere):
     (elsewhere.folder / "t.py").write_text("with open('state', 'w') as file: file.write('saved')\nraise SystemExit(1)")
     elsewhere("meshwit train --requires 'not home' t.py", 1)
     assert elsewhere.files()["state"] == b"saved"
+
+
+SHARDS = """
+import json, os
+settings = json.load(open("conf.json"))
+folders = settings["data"], settings["out"], "EXTRA".lower()
+print(*(sorted((name, os.path.getsize(f"{folder}/{name}")) for name in os.listdir(folder)) for folder in folders))
+"""
+
+
+def test_all_ranks_find_the_same_files_or_a_message_names_those_left_out(elsewhere):
+    (elsewhere.folder / "t.py").write_text(SHARDS)
+    (elsewhere.folder / "conf.json").write_text('{"data": "my shards", "out": "runs/1"}')
+    elsewhere("mkdir -p 'my shards' runs/1 extra; truncate -s 2000000 'my shards'/{0..3} runs/1/last.ckpt extra/a")
+    elsewhere("echo > 'my shards/small'; truncate -s 2G huge; ln -s /usr outside")
+    done = elsewhere("meshwit train t.py")
+    assert done.stdout == elsewhere("python t.py").stdout * 2
+    assert "other devices do not get huge, outside:" in done.stderr
+
+
+WAITING = """
+import os, pathlib, time
+best, new, old = map(pathlib.Path, ("best.pt", "out/new.pt", "old.pt"))
+if os.environ["RANK"] == "{writer}":
+    best.write_text("better")
+    new.parent.mkdir()
+    new.write_bytes(bytes(2_000_000))
+    old.unlink()
+for _ in range(600):
+    if (found := (best.read_text(), new.exists(), old.exists())) == ("better", True, False):
+        break
+    time.sleep(0.1)
+print(*found)
+"""
+BARRIER = """
+import os, torch, torch.distributed as group
+group.init_process_group("gloo")
+for epoch in range(6):
+    if group.get_rank() == epoch % 2:
+        torch.save(epoch, "best.pt")
+    group.barrier()
+    assert torch.load("best.pt") == epoch
+    group.barrier()
+group.destroy_process_group()
+"""
+
+
+@pytest.mark.parametrize("writer", [0, 1])
+def test_the_files_of_one_rank_reach_the_others(elsewhere, writer):
+    (elsewhere.folder / "t.py").write_text(WAITING.format(writer=writer))
+    assert elsewhere("echo -n worse | tee best.pt > old.pt; meshwit train t.py").stdout == "better True False\n" * 2
+    assert set(elsewhere.files()) == {"t.py", "best.pt", "out", "out/new.pt"}
+
+
+@needs("torch")
+def test_a_barrier_orders_files_as_under_torchrun(elsewhere):
+    (elsewhere.folder / "t.py").write_text(BARRIER)
+    assert "1 on d0, 1 on d1" in elsewhere("meshwit train t.py").stderr
+    assert set(elsewhere.files()) == {"t.py", "best.pt"}
+
+
+def test_each_declared_gpu_gets_a_process(tmp_path):
+    require_netlab()
+    with own_devices(1, tmp_path, "--slots", "4", "--resource", "gpu=3") as (device,):
+        shell = Shell(tmp_path / "work", device)
+        (shell.folder / "t.py").write_text("import os\nos.write(1, os.environ['WORLD_SIZE'].encode() + b'\\n')")
+        assert shell("meshwit train --gpu t.py").stdout == "3\n" * 3
+
+
+@pytest.mark.parametrize(("processes", "expected"), [(0, "macos"), (2, "macos"), (3, "linux")])
+def test_a_group_has_one_operating_system(processes, expected):
+    described = ("linux", 1, 2), ("macos", 5, 2), ("linux", 1, 2), ("windows", 3, 2)
+    devices = [PeerView(capabilities={"os": system}, score=score, slots=slots) for system, score, slots in described]
+    assert choose_system(devices, lambda device: device.slots, processes) == expected

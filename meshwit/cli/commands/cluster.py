@@ -40,6 +40,7 @@ def add(
     setup: Annotated[str, Option(metavar="COMMAND", help="Runs in bash before a peer: 'module load python'.")] = "",
     ssh: Annotated[str, Option(metavar="COMMAND", help="The ssh client with its options.")] = "ssh",
     sbatch: Annotated[str, Option(metavar="OPTIONS", help="Further options: '--partition=gpu --mem=8G'.")] = "",
+    gpus: Annotated[int, Option(min=0, metavar="N", help="GPUs that each peer reserves from Ray or Slurm.")] = 0,
 ) -> None:
     """Add a cluster, and start one peer there as a trial. Its peers count as your own devices."""
     if kind not in get_args(ClusterKind):
@@ -49,7 +50,7 @@ def add(
             kind=cast(ClusterKind, kind), name=name or kind, tag=secrets.token_hex(4), addresses=addresses or [],
             peers_max=peers_max, slots=slots, wall_s=parse_duration(time, "--time"),
             idle_s=parse_duration(idle, "--idle"), python=python, setup=setup, ssh=shlex.split(ssh),
-            sbatch=shlex.split(sbatch),
+            sbatch=shlex.split(sbatch), gpus=gpus,
         )  # fmt: skip
     except ValueError as error:
         raise CommandError(str(error)) from None

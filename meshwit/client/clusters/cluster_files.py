@@ -33,6 +33,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     setup: str = ""
     ssh: list[str] = msgspec.field(default_factory=lambda: ["ssh"])
     sbatch: list[str] = []
+    gpus: int = 0
 
 
 class ClusterStatus(msgspec.Struct, kw_only=True):

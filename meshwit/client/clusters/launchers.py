@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 import os
+import re
 import shlex
 import subprocess
 import sys
 import threading
-from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
+from meshwit.client.clusters import script_runner
 from meshwit.client.clusters.cluster_files import ClusterSettings
 from meshwit.client.clusters.peer_script import PYTHON_VARIABLE
 from meshwit.lazy import lazy_module
@@ -22,6 +24,8 @@ from meshwit.system import SYSTEM
 _distributed, _ray = lazy_module("distributed"), lazy_module("ray")
 
 _SSH_OPTIONS: Final = ("-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=15", "--")
+_CLEAR_FILTERS: Final = r"unset SQUEUE_ALL $(env | sed -n -E 's/^((SQUEUE|SCANCEL)_[A-Z_]*)=.*/\1/p')"
+"""Removes the variables with which a login profile hides jobs."""
 STARTING: Final = "starting"
 
 
@@ -48,30 +52,10 @@ class Launcher(Protocol):
         """End a script, and leave nothing of it behind."""
 
 
-def _script_runner(command: list[str], script: str, is_cancelled: Callable[[], bool] = bool) -> Callable[[], str]:
-    """A nested function is pickled by value, so a worker without meshwit can still report that."""
-    group = dict(SYSTEM.own_group_options)  # Ray kills a worker's group, which would leave the peer's files behind
-
-    def run_peer() -> str:
-        last: deque[bytes] = deque(maxlen=20)
-        pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        with subprocess.Popen(
-            command, bufsize=0, env={**os.environ, PYTHON_VARIABLE: sys.executable}, **pipes, **group
-        ) as process:
-            assert process.stdin and process.stdout
-            try:
-                process.stdin.write(script.encode())
-                process.stdin.close()
-            except BrokenPipeError:
-                pass
-            for line in process.stdout:  # a peer writes one each second, and leaves when that fails
-                last += [line] if line.strip() else []
-                if is_cancelled():
-                    process.terminate()
-                    break
-        return b"".join(last).decode(errors="replace")
-
-    return run_peer
+def _remote_call(script: str, dask_key: str = "") -> Callable[[], str]:
+    """A call of `run_in_worker` whose pickle holds only strings and names of the standard library."""
+    names = {"source": inspect.getsource(script_runner), "arguments": (script, PYTHON_VARIABLE, dask_key)}
+    return partial(eval, "exec(source, globals()) or run_in_worker(*arguments)", names)
 
 
 class _FutureLauncher:
@@ -108,7 +92,8 @@ class SshLauncher(_FutureLauncher):
         del self._hosts[host]
         self._hosts[host] = name
         command = [*self._settings.ssh, *_SSH_OPTIONS, host, "bash"]
-        self._tasks[name] = self._threads.submit(_script_runner(command, script, stop.is_set)), stop.set
+        run = partial(script_runner.run_script, command, script, PYTHON_VARIABLE, dict(SYSTEM.own_group_options))
+        self._tasks[name] = self._threads.submit(run, stop.is_set), stop.set
 
 
 class DaskLauncher(_FutureLauncher):
@@ -119,17 +104,13 @@ class DaskLauncher(_FutureLauncher):
         self._client = _distributed.Client(settings.addresses[0], timeout=15, set_as_default=False)
 
     def submit(self, name: str, script: str) -> None:
-        key, get_worker = f"meshwit-{name}", _distributed.get_worker
-
-        def is_cancelled() -> bool:  # Dask cannot interrupt a running task
-            return getattr(get_worker().state.tasks.get(key), "state", "") != "executing"
-
-        future = self._client.submit(_script_runner(["bash"], script, is_cancelled), key=key, retries=0)
+        key = f"meshwit-{name}"
+        future = self._client.submit(_remote_call(script, key), key=key, retries=0)
         self._tasks[name] = future, future.cancel
 
 
 class RayLauncher(_FutureLauncher):
-    """Each peer is a task that reserves a CPU per slot."""
+    """Each peer is a task that reserves a CPU per slot, and its GPUs."""
 
     def __init__(self, settings: ClusterSettings) -> None:
         super().__init__(settings)
@@ -139,8 +120,8 @@ class RayLauncher(_FutureLauncher):
         def meshwit_peer(run: Callable[[], str]) -> str:  # Ray keeps a task's function, but not its arguments
             return run()
 
-        remote = _ray.remote(num_cpus=self._settings.slots, max_retries=0)(meshwit_peer)
-        task = remote.remote(_script_runner(["bash"], script))
+        remote = _ray.remote(num_cpus=self._settings.slots, num_gpus=self._settings.gpus, max_retries=0)(meshwit_peer)
+        task = remote.remote(_remote_call(script))
         self._tasks[name] = task.future(), partial(_ray.cancel, task)
 
 
@@ -151,51 +132,67 @@ class SlurmLauncher:
 
     def __init__(self, settings: ClusterSettings) -> None:
         self._settings = settings
-        self._names: set[str] = set()
+        self._jobs: dict[str, tuple[str, str]] = {}
+        """The id and the cluster of each peer's job; the cluster is empty for the default one."""
 
     def submit(self, name: str, script: str) -> None:
         settings, job = self._settings, self._job(name)
-        options = [
-            *settings.sbatch, f"--job-name={job}", "--nodes=1", "--ntasks=1", f"--cpus-per-task={settings.slots}",
-            f"--time={math.ceil(settings.wall_s / 60)}", "--no-requeue",
-        ]  # fmt: skip
-        self._shell(f'sbatch {shlex.join(options)} --output="$HOME"/.{job}.log', script)
-        self._names.add(name)
+        options = [*settings.sbatch, "--parsable", f"--job-name={job}", "--nodes=1", "--ntasks=1", "--no-requeue"]
+        options += [f"--cpus-per-task={settings.slots}", f"--time={math.ceil(settings.wall_s / 60)}"]
+        options += [f"--gres=gpu:{settings.gpus}"] if settings.gpus else []
+        printed = self._shell(f'sbatch {shlex.join(options)} --output="$HOME"/.{job}.log', script)
+        if not (found := re.findall(r"(?m)^(\d+)(?:;([\w.-]+))?$", printed)):  # a login profile may print too
+            self.cancel(name)
+            raise OSError(f"sbatch printed no job id: {printed.strip()}")
+        self._jobs[name] = found[-1]
 
     def poll(self) -> dict[str, LaunchState]:
-        lines = self._shell('squeue --noheader --user="$(id -un)" --format="%j %T %r"').splitlines()
-        listed = {job: rest for job, _, rest in (each.strip().partition(" ") for each in lines)}
+        listed = {}
+        for cluster in {cluster for _, cluster in self._jobs.values()}:
+            # `--jobs` fails for a single id that Slurm has forgotten.
+            query = f'squeue --noheader --all --user="$(id -un)"{_clusters_option(cluster)} --format="%i %T %r"'
+            for number, state, reason in re.findall(r"(?m)^ *(\d+) (\w+) ?(.*)$", self._shell(query)):
+                listed[number, cluster] = f"queued ({reason})" if state == "PENDING" and reason != "None" else STARTING
         states = {}
-        for name in list(self._names):
-            state, _, reason = listed.get(job := self._job(name), "").partition(" ")
-            if state:
-                states[name] = LaunchState(
-                    f"queued ({reason})" if state == "PENDING" and reason != "None" else STARTING
-                )
+        for name, submitted in list(self._jobs.items()):
+            if submitted in listed:
+                states[name] = LaunchState(listed[submitted])
             else:
-                states[name] = LaunchState(self._shell(f"tail -n 20 ~/.{job}.log; rm -f ~/.{job}.log"), True)
-                self._names.remove(name)
+                log = f"~/.{self._job(name)}.log"
+                states[name] = LaunchState(self._shell(f"tail -n 20 {log}; rm -f {log}"), True)
+                del self._jobs[name]
         return states
 
     def cancel(self, name: str) -> None:
-        # A plain `scancel` would also signal the peer's programs, which would then count as failed.
-        scancel = f'scancel --user="$(id -un)" --name={self._job(name)}'
-        both = f"{scancel} --state=PENDING && {scancel} --state=RUNNING --batch --signal=TERM"
-        self._shell(f"{both} && rm -f ~/.{self._job(name)}.log")
-        self._names.discard(name)
+        # A supervisor that was killed took the ids with it, but the names are unique too.
+        number, cluster = self._jobs.get(name, ("", ""))
+        for target in [cluster] if number else self._requested_clusters():
+            scancel = f'scancel --user="$(id -un)" --name={self._job(name)}{_clusters_option(target)}'
+            # A plain `scancel` would also signal the peer's programs, which would then count as failed.
+            self._shell(f"{scancel} --state=PENDING && {scancel} --state=RUNNING --batch --signal=TERM")
+        self._shell(f"rm -f ~/.{self._job(name)}.log")
+        self._jobs.pop(name, None)
+
+    def _requested_clusters(self) -> list[str]:
+        found = re.findall(r"(?:^| )(?:--clusters?[= ]|-M ?)([\w.,-]+)", " ".join(self._settings.sbatch))
+        return found[-1].split(",") if found else [""]
 
     def _job(self, name: str) -> str:
         return f"meshwit-{name}-{self._settings.tag}"
 
     def _shell(self, line: str, given: str = "") -> str:
-        login, command = self._settings.addresses, ["sh", "-c", line]
+        login, command = self._settings.addresses, ["sh", "-c", whole := f"{_CLEAR_FILTERS}; {line}"]
         if login:
-            command = [*self._settings.ssh, *_SSH_OPTIONS, login[0], shlex.join(["bash", "-lc", line])]
+            command = [*self._settings.ssh, *_SSH_OPTIONS, login[0], shlex.join(["bash", "-lc", whole])]
         environment = {**os.environ, PYTHON_VARIABLE: sys.executable}
         done = subprocess.run(command, input=given.encode(), capture_output=True, env=environment, timeout=60)
         if done.returncode:
             raise OSError(done.stderr.decode(errors="replace").strip() or f"{line} failed")
         return done.stdout.decode(errors="replace")
+
+
+def _clusters_option(cluster: str) -> str:
+    return f" --clusters={cluster}" if cluster else ""
 
 
 LAUNCHERS: Final[dict[str, Callable[[ClusterSettings], Launcher]]] = {

@@ -59,6 +59,8 @@ def _checked(settings: ClusterSettings) -> ClusterSettings:
         raise CommandError("--time is at least a minute, and --idle at least a second")
     if settings.sbatch and kind != "slurm":
         raise CommandError("--sbatch applies only to slurm")
+    if settings.gpus and kind not in ("ray", "slurm"):
+        raise CommandError("--gpus applies only to ray and slurm", "other peers offer all GPUs that they see")
     if kind in _CLIENTS and not is_installed(_CLIENTS[kind]):
         raise CommandError(f"the package {_CLIENTS[kind]} is not installed", "install the version that the cluster has")
     peers_max = min(settings.peers_max or len(addresses), len(addresses)) if kind == "ssh" else settings.peers_max or 4

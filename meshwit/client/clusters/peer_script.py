@@ -33,8 +33,10 @@ def peer_script(settings: ClusterSettings, order: PeerOrder) -> str:
     python = (
         shlex.quote(settings.python.removeprefix("~/")) if settings.python else f'"${{{PYTHON_VARIABLE}:-python3}}"'
     )
+    # Ray sets the variable to the GPUs that it has reserved, but may leave it alone if there are none.
+    hiding = "export CUDA_VISIBLE_DEVICES=\n" if settings.kind == "ray" and not settings.gpus else ""
     return (
-        f"#!/bin/bash\nbegan=$(date +%s)\n{{\n{settings.setup or ':'}\n}} </dev/null || exit\n"
+        f"#!/bin/bash\nbegan=$(date +%s)\n{hiding}{{\n{settings.setup or ':'}\n}} </dev/null || exit\n"
         f"{'exec ' * (settings.kind == 'slurm')}{'~/' * settings.python.startswith('~/')}{python}"
         " -m meshwit.client.clusters.temporary_peer \"$began\" <<'END.'\n"
         f"{base64.b64encode(msgspec.msgpack.encode(order)).decode()}\nEND.\nexit\n"

@@ -75,7 +75,7 @@ def main() -> None:
     """Run the order on stdin."""
     order = msgspec.msgpack.decode(base64.b64decode(sys.stdin.read()), type=PeerOrder)
     with tempfile.TemporaryDirectory(prefix="meshwit-node-", ignore_cleanup_errors=True) as folder:
-        os.environ.update(MESHWIT_HOME=f"{folder}/home", XDG_CACHE_HOME=f"{folder}/cache")
+        os.environ.update(MESHWIT_HOME=f"{folder}/home", MESHWIT_CACHE=f"{folder}/cache")
         order.member.install(Path(folder, "home"))
         try:
             has_worked = asyncio.run(_serve(order, Path(folder, "home"), float(sys.argv[1]) + order.wall_s - MARGIN_S))

@@ -28,7 +28,7 @@ from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
 from meshwit.client.working_alone import in_task, warn_unusable_members, warn_working_alone
 from meshwit.codec import CodecError
-from meshwit.environments.caller import describe_caller
+from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -442,7 +442,8 @@ class CallStreams:
         )
         if self._peer is None:
             return program
-        return msgspec.structs.replace(program, temporary_identity=locate(tempfile.gettempdir()).identity)
+        identity, sources = locate(tempfile.gettempdir()).identity, source_packages() if program.packages else {}
+        return msgspec.structs.replace(program, temporary_identity=identity, source_packages=sources)
 
     def _shortened(self, program: CallingProgram) -> CallingProgram:
         """The caller's description for a peer message, with large fields as blobs."""

@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from meshwit.bench.cores import usable_cores
+from meshwit.bench.nvml import known_gpus
+from meshwit.bench.resources import device_supply
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.console import log_warning
 from meshwit.client.device.peer_names import only_on
@@ -29,6 +31,7 @@ from meshwit.pycall.training.ranks import POLL_S, Endpoint, RankSet, run_ranks, 
 LOSS_NOTICED_S: Final = 15.0
 """Time for the mesh to find that a device is gone, after its partners have failed."""
 CHECK_S: Final = 0.5
+SHOWN_MAX: Final = 10
 
 
 class TrainingError(Exception):
@@ -48,7 +51,8 @@ class _Wanted(NamedTuple):
     gpu: bool
 
     def capacity(self, device: PeerView) -> int:
-        return min(len(device.gpus) if self.gpu else device.slots, device.slots // max(1, self.cores))
+        gpus = int(device.capabilities.get("resource.gpu", 0))
+        return min(gpus if self.gpu else device.slots, device.slots // max(1, self.cores))
 
 
 def train(
@@ -126,6 +130,10 @@ class _Attempt:
             if not future.done() or future.exception():
                 devices = [each for each in devices if each.name != name]
                 self._report(f"{name} is left out: {_reason(future, name)}")
+        system = choose_system(devices, self._wanted.capacity, self._wanted.processes)
+        for device in [device for device in devices if _system(device) != system]:
+            devices.remove(device)
+            self._report(f"{device.name} is left out: PyTorch cannot connect {_system(device)} with {system}")
         rounds = range(max(map(self._wanted.capacity, devices), default=0))
         places = [each.name for turn in rounds for each in devices if turn < self._wanted.capacity(each)]
         places = places[: self._wanted.processes or (None if self._wanted.gpu else len(devices))]
@@ -138,7 +146,14 @@ class _Attempt:
         """Run the group; returns the devices that were lost. Raises TrainingError."""
         shares = ", ".join(f"{each.processes} on {each.device.name}" for each in members)
         self._report(f"{'restarting' if restart else 'starting'} the processes: {shares}")
-        files = self._script.files(is_restart=restart > 0)
+        files, left_out = (
+            self._script.files(is_restart=restart > 0) if any(not member.device.me for member in members) else ([], [])
+        )
+        if left_out:
+            names = ", ".join(left_out[:SHOWN_MAX]) + f" and {len(left_out) - SHOWN_MAX} more" * bool(
+                left_out[SHOWN_MAX:]
+            )
+            self._report(f"other devices do not get {names}: send what the script needs with --with")
         outputs = [_Output(logs / str(place)) for place in range(len(members))]
         calls = {
             each.device.name: self._start(members, at, files, outputs[at].file, restart)
@@ -190,6 +205,9 @@ class _Attempt:
             {name: str(value) for name, value in variables.items()},
             files,
             log.as_posix(),
+            search_path=self._script.search_path,
+            archive=self._script.archive,
+            since_ns=self._script.began_ns,
         )
         return self._on(device).options(cores=cores * count, gpus=count * self._wanted.gpu).submit(run_ranks, ranks)
 
@@ -199,8 +217,24 @@ class _Attempt:
 
     def _online(self) -> list[PeerView]:
         if self._peer is None:
-            return [PeerView(name="this device", me=True, slots=usable_cores())]
+            gpus = len(device_supply({}, known_gpus().found).gpus) if self._wanted.gpu else 0
+            return [PeerView(name="this device", me=True, slots=usable_cores(), capabilities={"resource.gpu": gpus})]
         return [each for each in self._peer.peers() if (each.me or each.own) and each.state in ("alive", "suspect")]
+
+
+def choose_system(devices: Sequence[PeerView], capacity: Callable[[PeerView], int], processes: int) -> str:
+    """The operating system for a group: one whose devices have room for the processes, and then the fastest."""
+
+    def rank(system: str) -> tuple[int, float, bool]:
+        group = [device for device in devices if _system(device) == system]
+        room = min(processes, sum(map(capacity, group)))
+        return room, sum(device.score for device in group), any(device.me for device in group)
+
+    return max(map(_system, devices), key=rank, default="")
+
+
+def _system(device: PeerView) -> str:
+    return str(device.capabilities.get("os", ""))
 
 
 def _started(device: PeerView) -> object:

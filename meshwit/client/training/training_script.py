@@ -1,23 +1,46 @@
-"""What a training script needs, as far as its source and arguments show."""
+"""What a training script needs, as far as its source, its settings and its arguments show."""
 
 from __future__ import annotations
 
-import ast
 import contextlib
 import glob
 import itertools
 import os
+import re
 import stat
-import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
+from typing import Final, NamedTuple
 
+from meshwit.client.training.script_imports import ScriptImports
 from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.environments.script_metadata import read_metadata
 from meshwit.programs.caller_folder import included_pattern
-from meshwit.workspace.folder_listing import LISTED_MAX, FolderListing
+from meshwit.pycall.caller_state.program_modules import archive_of
+from meshwit.workspace.folder_listing import LISTED_MAX, SMALL_FILE_BYTES, FolderListing
+from meshwit.workspace.paths import link_destination
 from meshwit.workspace.snapshots import NotPortableError
+
+UNNAMED_BYTES_MAX: Final = 10**9
+"""For the files that nothing names. More would delay the start for data that the script may never read."""
+UNNAMED_FILES_MAX: Final = 5000
+_SETTINGS: Final = (".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".conf")
+
+
+class SentFiles(NamedTuple):
+    """Patterns for what other devices get, and the visible paths that they lack."""
+
+    patterns: list[str]
+    left_out: list[str]
+
+
+class _Part(NamedTuple):
+    """A file or a folder that can be sent whole."""
+
+    size: int
+    files: int
+    path: str
 
 
 class TrainingScript:
@@ -25,59 +48,103 @@ class TrainingScript:
 
     Attributes:
         arguments: for the interpreter.
-        modules: the packages that it and its neighbouring modules always import.
+        modules: the installed packages that it and the caller's own modules import.
         needs: those, and its inline metadata.
+        search_path: the folders of its own modules, other than the script's; relative if they are in this folder.
+        archive: its own modules from outside this folder, and the metadata of editable packages.
+        began_ns: the time of this analysis.
     """
 
     def __init__(self, script: Path, arguments: Sequence[str], include: Sequence[str]) -> None:
-        self._folder, self._began = Path.cwd(), time.time()
+        self._folder, self.began_ns = Path.cwd(), time.time_ns()
         if not script.is_file():
             raise ValueError(f"there is no script {script}: the first argument is a Python file")
         try:
-            self._included = [included_pattern(self._folder, each) for each in (str(script), *include)]
+            self._included = [included_pattern(self._folder, path) for path in (str(script), *include)]
         except NotPortableError as reason:
             raise ValueError(f"the training {reason}: start it in a folder above") from None
         self.arguments = [Path(os.path.relpath(script)).as_posix(), *arguments]
-        self._strings = {part for each in arguments for part in (each, each.partition("=")[2])}
-        self.modules: list[str] = []
-        sources = [script]
-        for source in sources:
-            for name in self._read(source):
-                own = [*script.parent.glob(f"{name}.py"), *script.parent.glob(f"{name}/__init__.py")]
-                sources += [each for each in own if each not in sources]
-                if not (own or (script.parent / name).is_dir() or name in (*self.modules, *sys.stdlib_module_names)):
-                    self.modules.append(name)
-        declared = read_metadata(script)
+        imports, declared = ScriptImports(script), read_metadata(script)
+        self._strings = {part for word in arguments for part in (word, word.partition("=")[2])} | imports.strings
+        self._strings |= {os.path.relpath(file) for file in imports.files if file.is_relative_to(self._folder)}
+        self.modules = imports.packages
         self.needs = DeclaredNeeds(
             declared.requirements, declared.requires_python, tuple(self.modules), is_subprocess=True
         )
+        in_place = {name: path for name, path in imports.own.items() if path.name.partition(".")[0] == name}
+        inside = {name for name, path in in_place.items() if path.parent.is_relative_to(self._folder)}
+        folders = (os.path.relpath(path.parent) if name in inside else path.parent for name, path in in_place.items())
+        self.search_path = list(dict.fromkeys(Path(folder).as_posix() for folder in folders))
+        self.archive = archive_of({name: path for name, path in imports.own.items() if name not in inside}, imports.own)
         for path, pattern in zip(include, self._included[1:], strict=True):
             if not any(glob.iglob(pattern, recursive=True)):
                 raise ValueError(f"there is no file or folder {path} to send")
 
-    def files(self, *, is_restart: bool) -> list[str]:
-        """Patterns for what it names, and at a restart for all that was written since the start."""
-        named = set(self._included)
-        for text in self._strings:
-            with contextlib.suppress(NotPortableError):
-                if not os.path.isabs(text) and os.path.exists(text):
-                    named.add(included_pattern(self._folder, text))
+    def files(self, *, is_restart: bool) -> SentFiles:
+        """What it names, at a restart all that was written since the start, and then the smallest other parts."""
+        named, listing = self._named(), FolderListing(self._folder)
         with contextlib.suppress(OSError):
-            for path, status, is_sent in itertools.islice(
-                FolderListing(self._folder).tree("."), LISTED_MAX * is_restart
-            ):
-                if is_sent and stat.S_ISREG(status.st_mode) and status.st_mtime >= self._began:
+            for path, status, is_sent in itertools.islice(listing.tree("."), LISTED_MAX * is_restart):
+                if is_sent and stat.S_ISREG(status.st_mode) and status.st_mtime_ns >= self.began_ns:
                     named.add(glob.escape(path))
-        return sorted(named - ({"."} - set(self._included)))
+        covered = {Path(path).as_posix() for pattern in named for path in glob.iglob(pattern, recursive=True)}
+        left_out: list[str] = []
+        size = files = 0
+        for part in sorted(self._split(listing, ".", covered, left_out)[0]):
+            if size + part.size <= UNNAMED_BYTES_MAX and files + part.files <= UNNAMED_FILES_MAX:
+                size, files = size + part.size, files + part.files
+                named.add(glob.escape(part.path))
+            else:
+                left_out.append(part.path)
+        return SentFiles(sorted(named), sorted(left_out))
 
-    def _read(self, source: Path) -> list[str]:
+    def _named(self) -> set[str]:
+        """Patterns for the paths among its strings, and in the settings files among those."""
+        named, strings = set(self._included), list(self._strings)
+        for text in strings:
+            with contextlib.suppress(NotPortableError, OSError):
+                if os.path.isabs(text) or not os.path.exists(text):
+                    continue
+                if (pattern := included_pattern(self._folder, text)) not in named and pattern != ".":
+                    named.add(pattern)
+                    if text.endswith(_SETTINGS) and os.path.getsize(text) <= SMALL_FILE_BYTES:
+                        settings = Path(text).read_text(errors="replace")
+                        strings += {*re.findall(r"[\w./-]+", settings), *re.findall(r'"([^"\n]+)"', settings)}
+        return named
+
+    def _split(
+        self, listing: FolderListing, folder: str, covered: Collection[str], left_out: list[str]
+    ) -> tuple[list[_Part], bool]:
+        """The largest parts of a folder that are not `covered`, and True if they are all that it holds."""
+        if folder in covered:
+            return [], False
         try:
-            tree = ast.parse(source.read_bytes(), source)
-        except SyntaxError as reason:
-            raise ValueError(f"{source}, line {reason.lineno}: {reason.msg}") from None
-        self._strings |= {
-            each.value for each in ast.walk(tree) if isinstance(each, ast.Constant) and isinstance(each.value, str)
-        }
-        names = [alias.name for each in tree.body if isinstance(each, ast.Import) for alias in each.names]
-        names += [each.module or "" for each in tree.body if isinstance(each, ast.ImportFrom) and not each.level]
-        return [each.partition(".")[0] for each in names]
+            children = listing.children(folder)
+        except OSError:
+            left_out.append(folder)
+            return [], False
+        parts, is_whole = [], True
+        if len(children) > LISTED_MAX and folder != ".":
+            return [_Part(0, len(children), folder)], True
+        for path, status in children.items():
+            is_folder = stat.S_ISDIR(status.st_mode)
+            is_private = os.path.basename(path).startswith(".") or (is_folder and Path(path, "pyvenv.cfg").exists())
+            if is_private or path in covered:
+                is_whole = False
+            elif is_folder:
+                inner, is_complete = self._split(listing, path, covered, left_out)
+                size, files = sum(part.size for part in inner), sum(part.files for part in inner)
+                parts += [_Part(size, files + 1, path)] if is_complete else inner
+                is_whole &= is_complete
+            elif stat.S_ISREG(status.st_mode) or _is_inner_link(path, status):
+                parts.append(_Part(status.st_size, 1, path))
+            else:
+                left_out.append(path)
+                is_whole = False
+        return parts, is_whole
+
+
+def _is_inner_link(path: str, status: os.stat_result) -> bool:
+    if not stat.S_ISLNK(status.st_mode):
+        return False
+    return link_destination(os.fsencode(path), os.fsencode(os.readlink(path))) is not None

@@ -40,6 +40,7 @@ from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.import_effects import ImportEffects
 from meshwit.pycall.worker.loaded_code import LoadedCode
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.program_settings import ProgramSettings
@@ -82,6 +83,7 @@ class WorkerEnvironment(Codec):
         self._code = LoadedCode()
         self._multiprocessing: TaskMultiprocessing | None = None
         self._settings = ProgramSettings()
+        self.import_effects = ImportEffects()
         self._variables = dict(os.environ)
         self._gpu_variables: dict[str, str] = {}
         self._umask = SYSTEM.umask()
@@ -117,6 +119,7 @@ class WorkerEnvironment(Codec):
             THREADS.limit_fixed_pools(cores)
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))
         self._settings.take(calling)
+        self.import_effects.take(calling.get("imports", ()))
         if calling["initializer"] and not self._tenant:
             FUNCTIONS.initialize(calling["initializer"])
         self._tenant = calling["tenant"]
@@ -351,6 +354,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         context,
         _workshop,
     )
+    if calling is not None and calling.get("imports"):
+        function = _workshop.import_effects.before(function)
     if _workshop.foreign_files is not None and calling is not None:
         access = folder_mirror.FolderAccess(*program["folder_access"]) if program.get("folder_access") else None
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)

@@ -95,7 +95,8 @@ class EnvironmentService:
         self, leader: PeerId, caller: CallerPython, modules: Set[str], report: Callable[[str], None]
     ) -> EnvironmentLease | None:
         needed = (await self._ask(leader, pin_query(caller, modules, with_runtime=True))).pinned
-        recipe = await asyncio.to_thread(recipe_for, caller, needed, is_local=leader == self._device.me)
+        is_local, has_gpu = leader == self._device.me, "resource.gpu" in (self._device.capabilities or ())
+        recipe = await asyncio.to_thread(recipe_for, caller, needed, is_local=is_local, has_gpu=has_gpu)
         if recipe is None:
             return None
         if recipe.key in self._failures:

@@ -7,11 +7,11 @@ except those that describe a device or session or name a local path.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
-from meshwit.environments.descriptions import CallerPython
+from meshwit.environments.descriptions import CallerPython, PackagePin
 from meshwit.lazy import lazy_pattern
 
 _OF_DEVICE: Final = lazy_pattern(
@@ -22,6 +22,19 @@ _OF_DEVICE: Final = lazy_pattern(
 )
 _FOREIGN: Final = "foreign-"
 """Prefix for tenants named by another user, who must not gain access to the processes of this user's callers."""
+
+
+class MainImport(NamedTuple):
+    """A module that the caller's main file imports.
+
+    Attributes:
+        extends: packages that it may change; a task that loads one of them gets it too.
+        is_unused: the file imports it only for its effects, so every task gets it.
+    """
+
+    module: str
+    extends: tuple[str, ...] = ()
+    is_unused: bool = False
 
 
 class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
@@ -50,6 +63,8 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         serves_folder: its peer answers `FolderRequest`. An older peer drops this field.
         python: lets its owner's devices build a matching environment; None to stay in those of the peers.
         temporary_identity: of its temporary folder, by which a peer recognizes that it shares that folder.
+        source_packages: those that were installed from a folder or repository, by top-level module.
+        imports: of its main file; empty if none has effects.
     """
 
     tenant: str
@@ -74,6 +89,8 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     serves_folder: bool = False
     python: CallerPython | None = None
     temporary_identity: str = ""
+    source_packages: dict[str, list[PackagePin]] = {}
+    imports: list[MainImport] = []
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
@@ -93,4 +110,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
             removed={},
             authkey=b"",
             python=self.python if same_person else None,
+            source_packages={
+                name: pins for name, pins in self.source_packages.items() if same_person or name in self.packages
+            },
         )

@@ -155,7 +155,8 @@ class TaskPrograms:
             fields["calling"] = msgspec.structs.asdict(
                 calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )
-            fields["calling"]["python"] = msgspec.to_builtins(fields["calling"]["python"])
+            for name in ("python", "source_packages", "imports"):
+                fields["calling"][name] = msgspec.to_builtins(fields["calling"][name])
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max, is_sandboxed, runs_code)
         if own and opened.job in self._caller_environment:
             surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)

@@ -167,6 +167,29 @@ def _of_sklearn(sklearn: ModuleType) -> Iterator[Setting]:
         yield Setting(name, value, defaults.get(name, value), "sklearn.set_config", None)
 
 
+def _torch_settings() -> dict[str, tuple[object, object]]:
+    """The value and the default for each of its setters."""
+    torch = sys.modules["torch"]
+    return {
+        "set_default_dtype": (str(torch.get_default_dtype()), "torch.float32"),
+        "set_grad_enabled": (torch.is_grad_enabled(), True),
+        "set_deterministic_debug_mode": (torch.get_deterministic_debug_mode(), 0),
+        "set_float32_matmul_precision": (_matmul_precision(torch), "highest"),
+    }
+
+
+def _matmul_precision(torch: ModuleType) -> str:
+    try:
+        return str(torch.get_float32_matmul_precision())
+    except RuntimeError:  # the program has set it per backend
+        return "highest"
+
+
+def _of_torch(_: ModuleType) -> Iterator[Setting]:
+    for name, (value, default) in _torch_settings().items():
+        yield Setting(name, value, default, f"{released_name(program_settings.__name__)}.set_torch_option", (name,))
+
+
 def _of_matplotlib(matplotlib: ModuleType) -> Iterator[Setting]:
     """Values are pickled, since colours may be arrays, which do not compare."""
     setter = f"{released_name(program_settings.__name__)}.set_plot_parameter"
@@ -188,12 +211,13 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "scipy.special": (_of_special_functions, lambda: sys.modules["scipy.special"].geterr()),
     "pandas": (_of_pandas, _pandas_options),
     "matplotlib": (_of_matplotlib, lambda: repr([*dict.values(sys.modules["matplotlib"].rcParams)])),
+    "torch": (_of_torch, _torch_settings),
     "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
 }
 """Per module: its settings, and a change marker computed in microseconds."""
 
 
-_OF_THREADS: Final = {"decimal", "numpy", "scipy.special", "sklearn", "warnings"}
+_OF_THREADS: Final = {"decimal", "numpy", "scipy.special", "sklearn", "torch", "warnings"}
 """Modules with thread-local or temporarily changed settings. The main thread's apply, since libraries also call from
 other threads."""
 

@@ -13,13 +13,14 @@ import os
 import sys
 import threading
 import zipfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 from zipimport import zipimporter
 
+from meshwit.environments.caller import editable_metadata
 from meshwit.pycall.caller_state.module_edits import file_state
-from meshwit.pycall.caller_state.program_state import edited_modules, is_own_file, own_modules
+from meshwit.pycall.caller_state.program_state import edited_modules, is_own_file, own_module_names, own_modules
 from meshwit.pycall.worker.loaded_code import is_compiled
 
 PACKAGE_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -53,6 +54,19 @@ class ModuleArchive:
 
 MODULES: Final = ModuleArchive()
 """Process-wide instance."""
+
+
+def archive_of(modules: Mapping[str, Path], described: Iterable[str]) -> bytes:
+    """An archive of top-level modules and packages, with the metadata of the `described` ones; empty without any."""
+    files = editable_metadata(described)
+    for name, path in modules.items():
+        found = _of_package(name, path) if path.is_dir() else {name + "".join(path.suffixes): path}
+        if not found and any(_files_in(path)):
+            found = {
+                f"{name}/{file.relative_to(path).as_posix()}": file for file in _files_in(path) if file.suffix == ".py"
+            }
+        files |= found
+    return _packed(files, {}, {}) if files else b""
 
 
 def _packed(files: dict[str, Path], edited: dict[Path, bytes], zipped: dict[str, zipimporter]) -> bytes:
@@ -101,7 +115,7 @@ def _own_files() -> dict[str, Path]:
             files[f"{place}/{file.name}"] = file
         else:
             files[place + "".join(file.suffixes)] = file
-    return files
+    return files | editable_metadata({name.partition(".")[0] for name in own_module_names()})
 
 
 def _sibling_modules() -> dict[str, Path]:

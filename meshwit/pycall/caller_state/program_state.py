@@ -20,6 +20,7 @@ from types import ModuleType
 from typing import Final
 
 from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS
 from meshwit.pycall.caller_state.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, warn_stale_imports
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
@@ -123,7 +124,7 @@ def code_version() -> int:
 
 def settings_version() -> int:
     """A number that changes with any setting of the process or of the caller's modules."""
-    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version
+    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version + MAIN_IMPORTS.version()
 
 
 def current_program(
@@ -162,6 +163,7 @@ def current_program(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
         calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources, removed=removed,
         separate_stderr=True, serves_folder=True, authkey=bytes(multiprocessing.current_process().authkey),
+        imports=MAIN_IMPORTS.current(),
     )  # fmt: skip
 
 

@@ -10,7 +10,7 @@ import sys
 import typing
 from collections.abc import Callable
 from enum import EnumType
-from functools import cached_property, partial, singledispatchmethod
+from functools import cached_property, partial, singledispatchmethod, wraps
 from types import MemberDescriptorType
 from typing import Any, Final
 
@@ -49,6 +49,19 @@ def complete_class(
             body |= {name: value for name, value in attributes.items() if name[:2] != "__" and _is_literal(value)}
     if sys.version_info >= (3, 14) and vars(kind).get("__annotate_func__"):
         attributes["__annotations__"] = annotations_of(kind)
+
+
+def reuse_known_classes(module: Any) -> None:
+    """Make cloudpickle look for a class before it creates one. Its discarded copies would show in `__subclasses__`."""
+    inner = module.cloudpickle
+    create = inner._make_skeleton_class
+
+    @wraps(create)
+    def make_class(*arguments: Any) -> Any:
+        known = inner._DYNAMIC_CLASS_TRACKER_BY_ID.get(arguments[4] or "")
+        return create(*arguments) if known is None else known
+
+    inner._make_skeleton_class = make_class
 
 
 def annotations_of(owner: Any) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
 
 from meshwit.pycall.pickling.package_versions import is_installed_module
-from meshwit.pycall.pickling.used_names import computes_names, names_in_class_bodies, names_in_queries
+from meshwit.pycall.pickling.used_names import computes_names, names_in, names_in_class_bodies, names_in_queries
 
 _LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
 _DEFINITIONS: Final = (FunctionType, BuiltinFunctionType, type, ModuleType, partial, type(cache(int)))
@@ -44,6 +44,10 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
     """
     code, present = function.__code__, function.__globals__
     sent |= {name: present[name] for name in (*names_in_queries(code), *names_in_class_bodies(code)) if name in present}
+    if "__subclasses__" in names_in(code):
+        named = dict(sent)
+        sent.clear()  # these go first, since they are listed in the order of their creation
+        sent |= {"__meshwit_subclasses__": list(filter(is_copyable, main_subclasses()))} | named
     for name, value in sent.items():
         if type(value) is _LAZY_IMPORT:
             value = sent[name] = value.resolve()
@@ -51,6 +55,13 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
             sent[name] = renew_lock(value)
         elif (exported := _exported_name(value)) and not is_copyable(value):
             sent[name] = DeferredCall(pkgutil.resolve_name, (exported,))
+
+
+def main_subclasses() -> list[type]:
+    """The classes of the main module that derive from others, in the order of their definition."""
+    values = list(vars(sys.modules["__main__"]).values())
+    classes = (value for value in values if issubclass(type(value), type) and value.__module__ == "__main__")
+    return [kind for kind in dict.fromkeys(classes) if kind.__bases__ != (object,)]
 
 
 def optional_globals(function: FunctionType) -> dict[str, Any]:

@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import os
+import select
+import shutil
 import socket
 import subprocess
 import sys
 import tempfile
 import time
+import zipfile
 from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from typing import Final, NamedTuple
 
 import psutil
 
 from meshwit.lazy import is_installed
 from meshwit.programs.served_folder import Describe
+from meshwit.pycall.training import barrier_hook
 from meshwit.pycall.training.folder_sync import FolderSync
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.folder_mirror import FolderMirror
@@ -28,6 +33,8 @@ from meshwit.workspace.paths import remove_tree
 
 POLL_S: Final = 0.1
 SYNC_S: Final = 1.0
+REQUEST_S_MAX: Final = 30.0
+"""For a process that has connected to say what it needs."""
 SYNC_SHARE_MAX: Final = 0.1
 """Share of the time for finding and sending files."""
 
@@ -47,6 +54,8 @@ class RankSet(NamedTuple):
         variables: for all of them; each also gets its ranks.
         files: what they see besides the folder's small files.
         log: a file in the caller's folder for their output.
+        search_path, archive: see `TrainingScript`.
+        since_ns: files that change in the caller's folder from this time on reach them too.
     """
 
     arguments: Sequence[str]
@@ -55,6 +64,9 @@ class RankSet(NamedTuple):
     variables: dict[str, str]
     files: Sequence[str]
     log: str
+    search_path: Sequence[str] = ()
+    archive: bytes = b""
+    since_ns: int = 0
 
 
 def survey(towards: str, modules: Sequence[str]) -> Endpoint:
@@ -74,7 +86,7 @@ def run_ranks(ranks: RankSet) -> tuple[int, int]:
     """Run the processes until all have succeeded or one fails. Returns its rank and exit code."""
     if (guard := ForeignFiles.current) is None:
         with open(ranks.log, "ab", buffering=0) as log:
-            return _supervise(ranks, Path.cwd(), log.write, lambda: None)
+            return _supervise(ranks, Path.cwd(), log.write, None)
     with guard.suspended() as (access, store, scratch), contextlib.ExitStack() as stack:
         workspace = Workspace(scratch, store)
         stack.callback(remove_tree, workspace.private)
@@ -84,35 +96,77 @@ def run_ranks(ranks: RankSet) -> tuple[int, int]:
         workspace.update(dict.fromkeys(omitted, PathEntry(EntryKind.ABSENT)))
         sync = FolderSync(workspace, store, access, f"rank{ranks.first_rank}")
         write = partial(sync.append, os.fsencode(ranks.log))
-        rank, code = _supervise(ranks, workspace.folder, write, partial(sync.send, _files_being_written))
+        rank, code = _supervise(ranks, workspace.folder, write, partial(_exchange, sync, ranks))
         for conflict in () if code else sync.send(set, is_last=True):
             write(f"meshwit: rank {ranks.first_rank}: {conflict}\n".encode(errors="replace"))
         return rank, code
 
 
+def _exchange(sync: FolderSync, ranks: RankSet, actions: bytes) -> None:
+    if barrier_hook.SEND in actions:
+        sync.send(_files_being_written)
+    if barrier_hook.RECEIVE in actions and ranks.since_ns:
+        with contextlib.suppress(ValueError):  # a file is changing, so the next round gets it
+            sync.receive(ranks.since_ns, _files_being_written)
+
+
+def _prepare_code(ranks: RankSet, folder: Path, scratch: Path, port: int | None) -> dict[str, str]:
+    """The variables with which the processes find the caller's modules, and reach `port` at barriers."""
+    is_remote = ForeignFiles.current is not None
+    path = [str(folder / entry) for entry in ranks.search_path if not is_remote or not PureWindowsPath(entry).anchor]
+    if ranks.archive:
+        with zipfile.ZipFile(io.BytesIO(ranks.archive)) as archive:
+            archive.extractall(scratch / "modules")
+        path.append(str(scratch / "modules"))
+    variables = {}
+    if port is not None:
+        (scratch / "hook").mkdir()
+        shutil.copyfile(barrier_hook.__file__, scratch / "hook" / "sitecustomize.py")
+        path.insert(0, str(scratch / "hook"))
+        variables[barrier_hook.PORT_VARIABLE] = str(port)
+    if path:
+        variables["PYTHONPATH"] = os.pathsep.join(filter(None, [*path, os.environ.get("PYTHONPATH")]))
+    return variables
+
+
+def _serve_barrier(listener: socket.socket, sync: Callable[[bytes], object]) -> None:
+    """Wait briefly for a process at a barrier, and exchange the files for it."""
+    if select.select([listener], [], [], POLL_S)[0]:
+        with listener.accept()[0] as connection:
+            if select.select([connection], [], [], REQUEST_S_MAX)[0]:
+                sync(connection.recv(1))
+
+
 def _supervise(
-    ranks: RankSet, folder: Path, write: Callable[[bytes], object], sync: Callable[[], object]
+    ranks: RankSet, folder: Path, write: Callable[[bytes], object], sync: Callable[[bytes], object] | None
 ) -> tuple[int, int]:
     with contextlib.ExitStack() as stack:
         file = Path(stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)), "output")
         output, printed = stack.enter_context(file.open("ab")), stack.enter_context(file.open("rb"))
+        has_partners = sync and ranks.variables.get("GROUP_WORLD_SIZE") != "1"
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0))) if has_partners else None
+        shared = os.environ | ranks.variables
+        shared |= _prepare_code(ranks, folder, file.parent, listener.getsockname()[1] if listener else None)
         processes = []
         for local in range(ranks.processes):
             rank = str(ranks.first_rank + local)
-            variables = {**os.environ, **ranks.variables, "RANK": rank, "ROLE_RANK": rank, "LOCAL_RANK": str(local)}
+            variables = {**shared, "RANK": rank, "ROLE_RANK": rank, "LOCAL_RANK": str(local)}
             command = [sys.executable, "-u", *ranks.arguments]
             processes.append(subprocess.Popen(command, cwd=folder, env=variables, stdout=output, stderr=output))
             stack.callback(_kill, processes[-1])
         sync_at = time.monotonic() + SYNC_S
         while True:
-            time.sleep(POLL_S)
+            if listener and sync:
+                _serve_barrier(listener, sync)
+            else:
+                time.sleep(POLL_S)
             codes = [each.poll() for each in processes]
             for chunk in iter(partial(printed.read, 1 << 20), b""):
                 write(chunk)
             failed = [(ranks.first_rank + local, code) for local, code in enumerate(codes) if code]
             was_killed = any(not 0 < code < 128 for _, code in failed)  # it may have left half a file
-            if ((began := time.monotonic()) >= sync_at or failed) and not was_killed:
-                sync()
+            if sync and ((began := time.monotonic()) >= sync_at or failed) and not was_killed:
+                sync(barrier_hook.SEND if failed else barrier_hook.SEND + barrier_hook.RECEIVE)
                 sync_at = began + max(SYNC_S, min(60.0, (time.monotonic() - began) / SYNC_SHARE_MAX))
             if failed or None not in codes:
                 return failed[0] if failed else (ranks.first_rank, 0)

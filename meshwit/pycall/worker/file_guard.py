@@ -327,7 +327,7 @@ class ForeignFiles:
             return False
         if not lists and any(each.startswith(inside) for each in (*self._free, self._folder)):
             return False  # a folder above, which a search passes through
-        if not self.outside.temporary_root(full):
+        if not (self.outside.temporary_root(full) or inside.startswith(self.outside.user_folders)):
             # A home folder may be inside a system folder, such as `/var/home`.
             if inside.startswith(self._home) or not inside.startswith((*self._free, *self._with_data)):
                 if not is_hidden(full):

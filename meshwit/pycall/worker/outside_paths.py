@@ -14,6 +14,7 @@ from __future__ import annotations
 import inspect
 import itertools
 import os
+import re
 import sys
 import tempfile
 import threading
@@ -36,6 +37,7 @@ else:
 WITH_DATA: Final = ("/opt", "/var", "/run")
 """System folders that may also hold user data."""
 _TEMPORARY: Final = ("/var/tmp", "/dev/shm")
+_XDG: Final = ("XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME")
 _CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
 _VALUES_MAX: Final = 1000
 """Searched per frame for a path. More would slow down every access of a package to its cache."""
@@ -80,6 +82,10 @@ class OutsidePaths:
         self._temporary = _spellings(tempfile.gettempdir())
         self._roots = [*self._temporary, *(root for folder in _TEMPORARY for root in _spellings(folder))]
         self._with_data = [root for folder in WITH_DATA for root in _spellings(folder)]
+        self.user_folders = tuple(
+            root for folder in filter(None, map(os.environ.get, _XDG)) for root in _spellings(folder)
+        )
+        """Where this device's owner has moved the caches and settings of packages."""
         self._began = time.time() - _CLOCK_SLACK_S
         self._caller_temporary = ""
         self._state: list[object] = []
@@ -127,6 +133,8 @@ class OutsidePaths:
         root = home or next(_holding(self._with_data, use.path), "")
         parts = _parts_below(root, use.path)
         name = next(filter(is_hidden, parts), parts[0] if parts else "")
+        if chosen := next(_holding(self.user_folders, use.path), ""):
+            root, name = chosen, name if is_hidden(chosen) else chosen.rstrip(os.sep)
         if use.is_by_program:
             return True
         if not name or self._is_importing() or (root and not self._is_named(name)):
@@ -203,7 +211,9 @@ class OutsidePaths:
         for start in filter(None, innermost):
             frames = [frame for frame, _ in traceback.walk_stack(start)]
             for called, frame in itertools.pairwise(frames):
-                if self._is_of_program(frame) and any(name in text for text in _path_texts(frame, called)):
+                if self._is_of_program(frame) and any(
+                    _holds(text.encode(errors="replace"), encoded) for text in _path_texts(frame, called)
+                ):
                     return True
         return False
 
@@ -241,12 +251,18 @@ def _passed_to(frame: FrameType) -> list[object]:
 def _holds(part: object, name: bytes) -> bool:
     if isinstance(part, Blob):
         return _blob_holds(part, name)
-    return isinstance(part, bytes | memoryview) and name in bytes(part)
+    return isinstance(part, bytes | memoryview) and _component_pattern(name).search(part) is not None
 
 
 @lru_cache(64)
 def _blob_holds(blob: Blob, name: bytes) -> bool:
-    return name in blob.read()
+    return _holds(blob.read(), name)
+
+
+@lru_cache(64)
+def _component_pattern(name: bytes) -> re.Pattern[bytes]:
+    """Finds `.config`, but not in `dask.config`. In a pickle, the length before a short string may be a letter."""
+    return re.compile(rb"(?s)%(name)s(?:(?<!\w%(name)s)|(?<=\x8c.%(name)s))" % {b"name": re.escape(name)})
 
 
 def _changed_at(path: str) -> float:

@@ -150,6 +150,13 @@ def set_plot_parameter(name: str, value: bytes) -> None:
     importlib.import_module("matplotlib").rcParams[name] = pickle.loads(value)
 
 
+def set_torch_option(setter: str, value: Any) -> None:
+    """Call one of torch's setters; a dtype is given by name, so that devices without torch can read it."""
+    if is_installed("torch"):
+        torch = importlib.import_module("torch")
+        getattr(torch, setter)(getattr(torch, value.removeprefix("torch.")) if setter.endswith("dtype") else value)
+
+
 def _pickled(value: object) -> bytes:
     with contextlib.suppress(Exception):  # pickle can raise anything
         return pickle.dumps(value, 5)

@@ -5,18 +5,27 @@ Its modules are patched on import, so tasks that do not use them pay nothing.
 
 from __future__ import annotations
 
+import math
+import os
 import pickle
+import socket
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cached_property
 from types import FunctionType, ModuleType
-from typing import Any
+from typing import Any, Final
 
 from meshwit.pycall.pickling.by_value import dumps_by_value
+from meshwit.pycall.pickling.class_pickles import reuse_known_classes
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_watch import ImportWatch
 from meshwit.pycall.worker.main_module import MainNames
 from meshwit.pycall.worker.program_settings import value_in
+from meshwit.system import SYSTEM
+
+_POLL_S: Final = 0.2
 
 
 class TaskMultiprocessing:
@@ -33,10 +42,11 @@ class TaskMultiprocessing:
         self._foreign_files = foreign_files
         self._main = MainNames(names)
         self._adapters: dict[str, Callable[[Any], None]] = {
-            "multiprocessing.process": self._set_authkey,
+            "multiprocessing.process": self._become_child,
             "multiprocessing.spawn": self._prepare_children,
             "multiprocessing.reduction": _pickle_unnamed_by_value,
             "multiprocessing.resource_tracker": _keep_shared_memory,
+            "cloudpickle": reuse_known_classes,
         }
         for name in self._adapters.keys() & sys.modules.keys():
             self._adapters[name](sys.modules[name])
@@ -50,7 +60,10 @@ class TaskMultiprocessing:
         yield
         self._adapters[module.__name__](module)
 
-    def _set_authkey(self, process: Any) -> None:
+    def _become_child(self, process: Any) -> None:
+        if process.parent_process() is None:  # libraries recognize a worker by these
+            process.current_process().name = f"MeshwitProcess-{os.getpid()}"
+            process._parent_process = _parent_process(process._ParentProcess)
         if self._authkey:
             process.current_process().authkey = self._authkey
 
@@ -65,6 +78,26 @@ class TaskMultiprocessing:
             return data
 
         spawn.get_preparation_data = get_preparation_data
+
+
+def _parent_process(base: Any) -> object:
+    """The peer, as `multiprocessing.parent_process` describes a parent."""
+
+    class PeerProcess(base):  # type: ignore[misc]
+        def is_alive(self) -> bool:
+            return SYSTEM.process_exists(self.pid)
+
+        def join(self, timeout: float | None = None) -> None:
+            deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+            while self.is_alive() and (left := deadline - time.monotonic()) > 0:
+                time.sleep(min(left, _POLL_S))
+
+        @cached_property
+        def sentinel(self) -> int:
+            self._ends = socket.socketpair()  # never ready: a worker process ends with its peer
+            return self._ends[0].fileno()
+
+    return PeerProcess("MainProcess", os.getppid(), None)
 
 
 def _pickle_unnamed_by_value(reduction: Any) -> None:

@@ -274,6 +274,49 @@ def only_shared_memory_outlives_an_executor(_):
     memory.unlink()
 
 
+class Shape:
+    @classmethod
+    def kinds(cls):
+        return [kind.__name__ for kind in cls.__subclasses__()]
+
+
+class Circle(Shape):
+    pass
+
+
+class Line(Shape):
+    pass
+
+
+class Ring(Circle):
+    pass
+
+
+class Refused(ArithmeticError):
+    pass
+
+
+def list_subclasses():
+    return Line.__name__, Shape.kinds(), Circle.kinds(), "Refused" in str(ArithmeticError.__subclasses__())
+
+
+@case
+def subclasses(executor):
+    assert executor.submit(Shape.kinds).result() == ["Circle", "Line"]
+    assert executor.submit(list_subclasses).result() == list_subclasses()
+
+
+def describe_process():
+    parent = multiprocessing.parent_process()
+    parent.join(0)
+    return parent.is_alive(), parent.pid == os.getppid(), multiprocessing.current_process().name == "MainProcess"
+
+
+@case
+def parent_process(executor):
+    assert executor.submit(describe_process).result() == (True, True, False)
+
+
 @case
 def dead_process(executor):
     assert isinstance(executor.submit(os._exit, 1).exception(), BrokenProcessPool)
