@@ -34,7 +34,7 @@ def configured_indexes(project: Path | None = None) -> tuple[str, ...]:
 
 def uv_indexes() -> list[str]:
     """The URLs that builds use without further options."""
-    files = [os.environ.get("UV_CONFIG_FILE", ""), *(folder / "uv" / "uv.toml" for folder in _config_folders())]
+    files = [os.environ.get("UV_CONFIG_FILE", ""), *(str(folder / "uv" / "uv.toml") for folder in _config_folders())]
     named = " ".join(os.environ.get(name, "") for name in _UV_VARIABLES).split()
     urls = [re.sub(r"\A[\w.-]+=", "", text) for text in named]
     return urls + [url for file in filter(os.path.isfile, files) for url in _read_toml(Path(file))]

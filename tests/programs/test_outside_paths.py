@@ -140,6 +140,29 @@ def test_a_call_with_files_of_its_own_runs_anywhere(run, case):
     assert (place, distributed, done.stderr) == ("d1", serial, "")
 
 
+@pytest.mark.parametrize(
+    ("value", "places"),
+    [("int(zarr.open(path)[0].sum())", {"d0"}), ("len(glob.glob('data/*'))", {"d0", "d1"})],
+    ids=["temporary", "relative"],
+)
+def test_an_initializer_uses_the_files_of_the_caller(run, value, places):
+    pytest.importorskip("zarr")
+    main = f"""
+        ones(path := tempfile.mkdtemp())
+        os.system("mkdir data; touch data/a data/b data/c data/d")
+        def prepare():
+            global VALUE
+            VALUE = {value}
+        f = lambda n: VALUE
+        with meshwit.Executor(initializer=prepare) as pool:
+            found = set(pool.map(slowly, range(8)))
+        with meshwit.Executor(initializer=prepare, requires="not home") as pool:
+            call = pool.submit(slowly, 0)
+            print(sorted(found | (set() if call.exception() else {{call.result()}})))
+    """
+    assert run(ONES, main).stdout == f"{sorted((4, place) for place in places)}\n"
+
+
 def test_a_dask_merge_keeps_all_rows(run):
     pytest.importorskip("dask.dataframe")
     main = """

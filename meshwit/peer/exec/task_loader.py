@@ -98,14 +98,16 @@ class WorkerEnvironment(Codec):
         }
         os.environ.update(self._gpu_variables)
 
-    def adopt_caller(self, calling: Mapping[str, Any], cores: int = 0) -> None:
+    def adopt_caller(
+        self, calling: Mapping[str, Any], cores: int = 0, access: folder_mirror.FolderAccess | None = None
+    ) -> None:
         """Adopt the state of this process's one caller; see `protocol.calling_program`."""
         self._set_environment(CallerEnvironment())
         self._calling = {}  # a failure leaves a mix of two states
-        self._become(calling, cores)
+        self._become(calling, cores, access)
         self._calling = calling
 
-    def _become(self, calling: Mapping[str, Any], cores: int) -> None:
+    def _become(self, calling: Mapping[str, Any], cores: int, access: folder_mirror.FolderAccess | None) -> None:
         stored = calling.get("stored", {})
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         if calling.get("separate_stderr"):
@@ -121,7 +123,8 @@ class WorkerEnvironment(Codec):
         self._settings.take(calling)
         self.import_effects.take(calling.get("imports", ()))
         if calling["initializer"] and not self._tenant:
-            FUNCTIONS.initialize(calling["initializer"])
+            with self.foreign_files.initializing(access) if self.foreign_files else contextlib.nullcontext():
+                FUNCTIONS.initialize(calling["initializer"])
         self._tenant = calling["tenant"]
 
     def _use_folders(self, calling: Mapping[str, Any]) -> None:
@@ -321,8 +324,9 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     if program.get("gpus"):
         _workshop.use_gpus(program["gpus"])
     calling = program.get("calling")
+    access = folder_mirror.FolderAccess(*program["folder_access"]) if calling and program.get("folder_access") else None
     if calling is not None:
-        _workshop.adopt_caller(calling, program.get("cores", 0))
+        _workshop.adopt_caller(calling, program.get("cores", 0), access)
     _workshop.load(program["controllers"])
     roots = program.get("roots")
     context = _workshop.context
@@ -357,7 +361,6 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     if calling is not None and calling.get("imports"):
         function = _workshop.import_effects.before(function)
     if _workshop.foreign_files is not None and calling is not None:
-        access = folder_mirror.FolderAccess(*program["folder_access"]) if program.get("folder_access") else None
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     function = THREADS.limited(function, program.get("cores", 0))
     if calling is None:

@@ -135,7 +135,7 @@ class ForeignFiles:
         self._made_now: list[str] = []
         self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
-        self._calls = False
+        self._calls = self._is_initializing = False
         self._task_thread: tuple[int, int] | None = os.getpid(), threading.get_ident()
         self._refusal_file = Path(f"{self._here}.refused")
         self._returning = threading.Lock()
@@ -158,7 +158,7 @@ class ForeignFiles:
         while True:
             time.sleep(_POLL_S)
             with self._returning:
-                if self._calls and (reason := self._refusal_elsewhere()):
+                if self._calls and not self._is_initializing and (reason := self._refusal_elsewhere()):
                     self._calls = False
                     RunningTask.abandon(ForeignFileError(reason))
 
@@ -194,6 +194,20 @@ class ForeignFiles:
             return value
 
         return call
+
+    @contextmanager
+    def initializing(self, access: FolderAccess | None) -> Iterator[None]:
+        """Watch an initializer, whose changes count for the first call. It may use this device's ordinary files."""
+        if self._files:
+            self._files.access = access
+        self._calls = self._is_initializing = True
+        try:
+            yield
+        finally:
+            self._calls = self._is_initializing = False
+            self._refused = self._refused or self._refusal_elsewhere()
+            if self._refused:
+                raise ForeignFileError(self._refused)
 
     @contextmanager
     def suspended(self) -> Iterator[tuple[FolderAccess, BlobSource, Path]]:
@@ -266,7 +280,7 @@ class ForeignFiles:
                 self._check("." if path is None else path, event, arguments)
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
-        elif event in _PROGRAMS and not _asks_for_itself():
+        elif event in _PROGRAMS and not self._is_initializing and not _asks_for_itself():
             self._start_program(event, arguments)
         elif event == CALL_BEGINS and (files := self._mirrored()):
             files.mention(*arguments)
@@ -277,6 +291,8 @@ class ForeignFiles:
         self._refused = self._refused or reason
         if (os.getpid(), threading.get_ident()) != self._task_thread:
             self._refusal_file.write_bytes(os.fsencode(reason))
+            if self._is_initializing:  # there is no call to abandon, so the initializer must come to its end
+                return
             threading.Event().wait()
         raise ForeignFileError(reason)
 
@@ -331,7 +347,7 @@ class ForeignFiles:
             # A home folder may be inside a system folder, such as `/var/home`.
             if inside.startswith(self._home) or not inside.startswith((*self._free, *self._with_data)):
                 if not is_hidden(full):
-                    return True
+                    return not (self._is_initializing and self._exists(full))
             elif inside.startswith(_OF_PEOPLE) or not inside.startswith(self._with_data):
                 return inside.startswith(_OF_PEOPLE)
         use, files = _path_use(full, event, arguments, is_by_program=self._is_asked_by_program()), self._mirrored()

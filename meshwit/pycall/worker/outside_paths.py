@@ -230,7 +230,7 @@ def is_hidden(path: str) -> bool:
 def _path_texts(frame: FrameType, called: FrameType) -> Iterator[str]:
     """The strings and paths that a frame uses, or has passed to the frame that it `called`."""
     code, variables = frame.f_code, frame.f_globals
-    values = [*code.co_consts, *_passed_to(called)]
+    values: list[Any] = [*code.co_consts, *_passed_to(called)]
     values += [value for name, value in list(frame.f_locals.items()) if not str(name).startswith("__")]
     values += [variables.get(name) for name in code.co_names if not name.startswith("__")]
     for value in itertools.islice(values, _VALUES_MAX):
