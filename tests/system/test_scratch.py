@@ -53,3 +53,21 @@ def test_the_read_only_files_of_a_crashed_peer_are_removed(tmp_path):
     assert list(tmp_path.iterdir())
     sweep(tmp_path)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.long
+def test_a_full_scratch_folder_is_named(tmp_path):
+    require_netlab()
+    for name in ("work", "small"):
+        (tmp_path / name).mkdir()
+    variables = {"MESHWIT_SCRATCH": "small", "MESHWIT_HOME": "home", "XDG_CACHE_HOME": "cache"}
+    environment = os.environ | {name: str(tmp_path / folder) for name, folder in variables.items()}
+    each = f"{sys.executable} -m meshwit each 'head -c {{}} /dev/zero >big' ::: 3000000"
+    done = subprocess.run(
+        ["unshare", "--mount", "sh", "-ec", f"mount -t tmpfs -o size=1m none $MESHWIT_SCRATCH; {each}"],
+        env=environment | {"PYTHONPATH": str(ROOT)},
+        cwd=tmp_path / "work",
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 1 and f"the disk of {tmp_path / 'small'}" in done.stderr, done.stderr
