@@ -199,7 +199,7 @@ def main() -> None:
     try:
         if asked := os.environ.get("_MESHWIT_COMPLETE"):
             _complete(asked)
-        meshwit(list(map(SYSTEM.expand_home, sys.argv[1:])), prog_name="meshwit", windows_expand_args=False)
+        meshwit(args=list(map(SYSTEM.expand_home, sys.argv[1:])), prog_name="meshwit", windows_expand_args=False)
     except CommandError as error:
         report(error)
         sys.exit(error.code)
