@@ -51,7 +51,7 @@ def listed_spelling(folder: Path, path: bytes) -> bytes:
         parent = folder.joinpath(*parts)
         others = {name.swapcase(), unicodedata.normalize("NFC", name), unicodedata.normalize("NFD", name)} - {name}
         if any(os.path.lexists(parent / other) for other in others) and name not in (listed := os.listdir(parent)):
-            name = next((other for other in listed if _fold(other) == _fold(name)), name)
+            name = next((other for other in listed if fold_name(other) == fold_name(name)), name)
         parts.append(name)
     return os.fsencode("/".join(parts))
 
@@ -63,7 +63,8 @@ def ignores_case(folder: Path) -> bool:
     return bool(other) and os.path.lexists(folder / other)
 
 
-def _fold(name: str) -> str:
+def fold_name(name: str) -> str:
+    """Equal for spellings that some disks take for one name."""
     return unicodedata.normalize("NFD", name).casefold()
 
 

@@ -19,6 +19,7 @@ import os
 import shutil
 import stat
 import zlib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -27,7 +28,7 @@ import msgspec
 
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
-from meshwit.workspace.paths import have_same_start, shown, status_of
+from meshwit.workspace.paths import fold_name, have_same_start, shown, status_of
 
 _TIME_RESOLUTION_NS: Final = 2 * 10**9
 """Of FAT, the coarsest disk."""
@@ -107,6 +108,8 @@ class TransactionSteps:
         self.notes: dict[bytes, str] = {}
         self._folder, self._transaction = folder, transaction
         self._linked: set[bytes] = set()
+        paths = {step.path for step in transaction.taken} | {step.path for step in transaction.placed}
+        self._spellings = Counter(fold_name(os.fsdecode(path)) for path in paths)
 
     def take(self) -> None:
         """The first phase."""
@@ -131,7 +134,7 @@ class TransactionSteps:
             self._set_attributes(path, mode | 0o700, 0)
         for step in self._transaction.placed:
             file = self._file(step.path)
-            if step.path not in self._linked and os.path.lexists(file):
+            if step.path not in self._linked and self._find(step.path):
                 raise FileExistsError(errno.EEXIST, f"{shown(step.path)} exists")
             replace_file(self._file(step.spare), file)
         for addition in self._transaction.appended:
@@ -150,7 +153,7 @@ class TransactionSteps:
             self._cut(addition)
         for step in reversed(self._transaction.placed):
             file, spare = self._file(step.path), self._file(step.spare)
-            if os.path.lexists(spare) or (status := status_of(file)) is None:
+            if os.path.lexists(spare) or (status := self._find(step.path)) is None:
                 continue
             if (status.st_size, status.st_mtime_ns) == (step.size, step.modified_ns):
                 replace_file(file, spare)
@@ -170,7 +173,7 @@ class TransactionSteps:
             file, spare = self._file(step.path), self._file(step.spare)
             if (kept := status_of(spare)) is None:
                 continue
-            if (status := status_of(file)) is None:
+            if (status := self._find(step.path)) is None:
                 file.parent.mkdir(parents=True, exist_ok=True)
                 replace_file(spare, file)
             elif step.is_replaced and kept.st_ino and os.path.samestat(kept, status):
@@ -215,6 +218,13 @@ class TransactionSteps:
                 file.chmod(before & ~0o777 | mode)
             if modified_ns:
                 os.utime(file, ns=(modified_ns, modified_ns))
+
+    def _find(self, path: bytes) -> os.stat_result | None:
+        """The status of a path. FUSE remembers other spellings of a name after it is gone, so a listing decides."""
+        file = self._file(path)
+        if (status := status_of(file)) and self._spellings[fold_name(os.fsdecode(path))] > 1:
+            return status if fold_name(file.name) in map(fold_name, os.listdir(file.parent)) else None
+        return status
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)

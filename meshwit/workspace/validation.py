@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Container, Mapping, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
@@ -294,7 +295,8 @@ class _Validation:
         if path in self._sources or (now.kind is EntryKind.ABSENT and (is_overwrite or self._is_unchanged(path))):
             return FileAction.PUT
         if self._is_unchanged(path):
-            if path in attempt.replaceable or (attempt.is_finished and not (is_overwrite and current.is_from_job)):
+            is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs
+            if path in attempt.replaceable or (attempt.is_finished and not is_rival):
                 if current.has_other_names and change.source == path:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which has hard links")
                 return FileAction.PUT
@@ -303,6 +305,14 @@ class _Validation:
         elif not is_overwrite and self._can_repeat:
             return self._conflict(path, None)
         return None if current.has_result else FileAction.KEEP_BOTH
+
+    @cached_property
+    def _follows_other_runs(self) -> bool:
+        """True if it has updated what another run wrote. Then it comes later, and replaces that run's outputs."""
+        shared = (
+            path for path in self._read or () if path in self._attempt.changes and self._current[path].is_from_job
+        )
+        return any(not self._is_overwrite(path, self._attempt.changes[path]) for path in shared)
 
     def _is_overwrite(self, path: bytes, change: PathEntry) -> bool:
         """True if the run would have written the same, whatever the file had held."""

@@ -53,16 +53,16 @@ class Shell:
     """A folder in which `each` stands for `meshwit each` with some options."""
 
     def __init__(self, folder, device=None, each="meshwit each"):
-        self.folder, self._device, self._each = folder, device, each
+        self.folder, self.device, self._each = folder, device, each
         folder.mkdir(exist_ok=True)
 
     def start(self, line):
         beside = self.folder.parent
         alone = {"MESHWIT_HOME": f"{beside}/home", "XDG_CACHE_HOME": f"{beside}/cache", "PYTHONPATH": str(ROOT)}
-        environment = self._device.environment if self._device else os.environ | alone
+        environment = self.device.environment if self.device else os.environ | alone
         environment |= {"PATH": PATH, "LC_ALL": "C"}
         arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
-        popen = self._device.host.popen if self._device else subprocess.Popen
+        popen = self.device.host.popen if self.device else subprocess.Popen
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return popen(arguments, cwd=self.folder, env=environment, errors="surrogateescape", **pipes)
 

@@ -1,0 +1,221 @@
+"""A run's changes are applied once or not at all, whenever the process is killed, and can be undone."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import time
+from collections import Counter
+
+import pytest
+
+from meshwit.workspace import undo
+from meshwit.workspace.journal import recover
+from tests.mesh.devices import wait_for
+from tests.netlab import command, require_netlab
+from tests.programs.hosts import Shell
+from tests.workspace.killed_commit import Change, kill_during, read_tree
+
+pytestmark = pytest.mark.skipif(not hasattr(os, "fork") or not shutil.which("bash"), reason="needs fork and bash")
+long = pytest.mark.long
+
+
+@pytest.fixture(autouse=True)
+def _own_journals(tmp_path, monkeypatch):
+    monkeypatch.setenv("MESHWIT_HOME", str(tmp_path / "home"))
+
+
+@pytest.fixture
+def shell(tmp_path):
+    return Shell(tmp_path / "work")
+
+
+@contextlib.contextmanager
+def mounted(folder, *arguments):
+    require_netlab()
+    folder.mkdir()
+    command(*arguments, str(folder))
+    try:
+        yield folder
+    finally:
+        command("umount", "--lazy", str(folder))
+
+
+@pytest.fixture
+def exfat(tmp_path):
+    if not (shutil.which("mkfs.exfat") and shutil.which("mount.exfat-fuse") and os.path.exists("/dev/fuse")):
+        pytest.skip("needs exfatprogs and exfat-fuse")
+    require_netlab()
+    with (image := tmp_path / "card.img").open("wb") as file:
+        file.truncate(64 << 20)
+    command("mkfs.exfat", str(image))
+    with mounted(tmp_path / "card", "mount", "-t", "exfat-fuse", "-o", "loop", str(image)) as folder:
+        yield folder
+
+
+def forget_all():
+    for journal, _ in undo.list_jobs():
+        undo.forget_job(journal)
+
+
+def undo_all():
+    for journal, _ in reversed(undo.list_jobs()):
+        undo.undo_job(journal)
+
+
+def kill_at_random(folder, kills, prepare=lambda chance: None, apply=Change.apply):
+    """Returns how often the run ended up applied, and how often not."""
+    outcomes = Counter()
+    for seed in range(10 * kills):
+        chance = random.Random(seed)
+        (folder.parent / "filler").unlink(missing_ok=True)
+        change = Change(seed, folder)
+        prepare(chance)
+        was_killed = kill_during(lambda change=change: apply(change), chance.randint(1, 110)) is None
+        kill_during(recover, chance.randint(1, 40))  # recovery can be interrupted too
+        recover()
+        assert (tree := read_tree(folder)) in (change.before, change.after), seed
+        outcomes["applied" if tree == change.after else "not applied"] += was_killed
+        if tree == change.after:
+            (folder.parent / "filler").unlink(missing_ok=True)
+            kill_during(undo_all, chance.randint(1, 60))
+            recover()
+            undo_all()
+            assert read_tree(folder) == change.before | {"joblog": change.after["joblog"]}, seed
+        forget_all()
+        if outcomes.total() == kills:
+            print(dict(outcomes))
+            return outcomes
+    raise AssertionError(f"too few kills: {outcomes}")
+
+
+@pytest.mark.parametrize("kills", [40, pytest.param(200, marks=long)])
+def test_kills_lose_and_duplicate_nothing(tmp_path, kills):
+    outcomes = kill_at_random(tmp_path / "work", kills)
+    assert outcomes["applied"] and outcomes["not applied"]
+
+
+@long
+def test_a_kill_at_every_call(tmp_path):
+    calls = kill_during(Change(5, tmp_path / "work").apply, 0)
+    for moment in range(1, calls + 1):
+        forget_all()
+        change = Change(5, tmp_path / "work")
+        kill_during(change.apply, moment)
+        recover()
+        if read_tree(change.folder) == change.before:
+            Change(5, tmp_path / "work").apply()
+        assert read_tree(change.folder) == change.after, moment
+
+
+@long
+@pytest.mark.parametrize("journal_is_there", [True, False])
+def test_kills_on_a_full_disk(tmp_path, monkeypatch, journal_is_there):
+    def fill(chance):
+        room = shutil.disk_usage(disk).free - chance.randrange(0, 100_000, 4096)
+        (disk / "filler").write_bytes(bytes(max(0, room)))
+
+    def apply(change):
+        with contextlib.suppress(OSError):
+            change.apply()
+
+    with mounted(tmp_path / "disk", "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs") as disk:
+        if journal_is_there:
+            monkeypatch.setenv("MESHWIT_HOME", str(disk / "home"))
+        outcomes = kill_at_random(disk / "work", 200, fill, apply)
+    assert outcomes["applied"] and outcomes["not applied"]
+
+
+@long
+def test_kills_on_exfat(exfat):
+    outcomes = kill_at_random(exfat / "work", 200)
+    assert outcomes["applied"] and outcomes["not applied"]
+
+
+@long
+@pytest.mark.parametrize(
+    ("line", "names"),
+    [
+        ("mv {} {.}.jpg", ["a.jpg", "b.jpg"]),
+        ("'mv {} $(echo {} | tr a-z A-Z)'", ["A.JPG", "B.JPG"]),
+        ("'cp {} {}.tmp && rm {} && mv {}.tmp $(echo {} | tr A-Z a-z)'", ["a.jpg", "b.jpg"]),
+    ],
+)
+def test_a_rename_that_changes_only_case(exfat, tmp_path, line, names):
+    shell = Shell(tmp_path / "work")
+    shell(f"cd {exfat}; echo 1 > a.JPG; echo 2 > b.JPG; each {line} ::: *.JPG")
+    assert read_tree(exfat) == dict(zip(names, (b"1\n", b"2\n"), strict=True))
+    undo_all()
+    assert read_tree(exfat) == {"a.JPG": b"1\n", "b.JPG": b"2\n"}
+
+
+@long
+def test_two_spellings_are_one_file_on_exfat(exfat, tmp_path):
+    script = "echo a > x{}; echo b >> $(echo x{} | tr a-z A-Z); cat $(echo notes | tr a-z A-Z)"
+    done = Shell(tmp_path / "work")(f"cd {exfat}; echo n > notes; each '{script}' ::: 1")
+    assert done.stdout == "n\n" and read_tree(exfat) == {"x1": b"a\nb\n", "notes": b"n\n"}
+
+
+def test_undo_restores_a_job_and_spares_later_edits(shell):
+    shell("mkdir d; for name in a b c d/e log; do echo $name > $name; done; touch -d 2020-01-01 a")
+    before, modified = shell.files(), (shell.folder / "a").stat().st_mtime
+    done = shell("each 'gzip {}; echo {} >> log; mkdir -p new; touch new/{/}' ::: a b c d/e")
+    job = done.stderr.partition("meshwit undo ")[2].split()[0]
+    shell("echo edited > b.gz; echo again > c")
+    assert [row["id"] for row in json.loads(shell("meshwit undo --json").stdout)["jobs"]] == [job]
+    report = shell(f"meshwit undo {job[:6]}").stderr
+    assert shell.files() == before | {"b.gz": b"edited\n", "c": b"again\n"}
+    assert (shell.folder / "a").stat().st_mtime == modified
+    assert "b.gz was changed afterwards" in report
+    assert shell(f"cat {report.partition('its earlier version is ')[2].split()[0]}").stdout == "c\n"
+
+
+def test_kept_files_expire_by_size_and_age(tmp_path, monkeypatch):
+    changes = [Change(5, tmp_path / name) for name in ("old", "new")]
+    for number, change in enumerate(changes):
+        change.apply(f"job{number}")
+    (old, _), (new, _) = sorted(undo.list_jobs(), key=lambda job: job.journal.header.job)
+    monkeypatch.setattr(undo, "KEPT_BYTES_MAX", undo.count_kept_bytes(new))
+    undo.prune()
+    assert "no longer kept" in undo.undo_job(old).notes[0] and read_tree(changes[0].folder) == changes[0].after
+    assert not undo.undo_job(new).notes
+    for file in old.path.iterdir():
+        os.utime(file, (0, time.time() - (undo.KEPT_DAYS + 1) * 86_400))
+    undo.prune()
+    assert [journal.header.job for journal, _ in undo.list_jobs()] == ["job1"]
+
+
+@long
+def test_a_killed_command_recovers_and_resumes(shell):
+    """The kills are from outside, at any time; nothing is run in between to tidy up."""
+    shell("seq -f in%g 150 | xargs touch")
+    line = "each --joblog done --resume 'echo {} >> log; seq 3 | split -l1 - {}.; mv {} {}.old' ::: $(seq -f in%g 150)"
+    chance, log = random.Random(0), shell.folder / "done"
+
+    def is_whole():
+        names, count = os.listdir(shell.folder), len(log.read_text().splitlines()) - 1
+        return len(names) == 152 + 3 * count and len((shell.folder / "log").read_text().split()) == count
+
+    for lines in range(5, 130, 12):
+        process = shell.start(f"exec {line}")
+        wait_for(lambda lines=lines: log.exists() and log.read_text().count("\n") > lines, "runs end")
+        time.sleep(chance.random() / 50)
+        process.kill()
+        process.communicate()
+        wait_for(is_whole, "only whole runs remain")
+    shell(line)
+    assert is_whole() and sorted(shell.files()["log"].split()) == sorted(b"in%d" % n for n in range(1, 151))
+
+
+def test_a_journal_of_a_later_format_is_left_alone(tmp_path):
+    Change(5, tmp_path / "work").apply()
+    ((journal, _),) = undo.list_jobs()
+    header = journal.path / "job"
+    header.write_bytes(header.read_bytes().replace(b"format\x01", b"format\x02"))
+    done = subprocess.run([sys.executable, "-m", "meshwit", "undo", "job"], capture_output=True, text=True)
+    assert done.returncode and header.exists() and undo.count_kept_bytes(journal)

@@ -1,0 +1,280 @@
+"""Commands that depend on more than they name give the result of a shell, on one device and on two."""
+
+from __future__ import annotations
+
+import csv
+import os
+import shutil
+import signal
+import sqlite3
+import sys
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.mesh.devices import wait_for
+from tests.netlab import require_netlab
+from tests.programs.hosts import Shell, separate_hosts
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
+long = pytest.mark.long
+SIX = "for n in 1 2 3 4 5 6; do echo text $n > $n.txt; done"
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    require_netlab()
+    with separate_hosts() as made:
+        yield made
+
+
+def make_shell(base, device=None):
+    (base / "project").mkdir()
+    (base / "project/sub").mkdir()
+    return Shell(base / "project/sub/work", device)
+
+
+@pytest.fixture
+def mesh(hosts):
+    return make_shell(Path(tempfile.mkdtemp(dir=hosts[0])), hosts[1][0])
+
+
+@pytest.fixture(params=["alone", pytest.param("mesh", marks=long)])
+def shell(request, tmp_path):
+    return request.getfixturevalue("mesh") if request.param == "mesh" else make_shell(tmp_path)
+
+
+def script(shell, code, name="s.py"):
+    """A program that takes long enough for every slot to get a run."""
+    start = "import os, shutil, sys, time\ntime.sleep(0.3)\nname = sys.argv[1]\n"
+    (shell.folder / name).write_text(start + code)
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("archive", ["../../archive", "../archive", "~/archive"])
+def test_files_that_are_moved_out_arrive(shell, archive):
+    archive = archive if archive != "~/archive" else f"~/{shell.folder.parents[2].name}"
+    code = f"os.makedirs(to := os.path.expanduser({archive!r}), exist_ok=True)\nshutil.move(name, to)"
+    script(shell, code + "\nopen(name + '.log', 'w')" * archive.startswith("~"))
+    home = "" if shell.device else f"export HOME={shell.folder.parents[2]};"
+    done = shell(f"{home} {SIX}; each python3 s.py ::: *.txt; cat {archive}/*.txt")
+    assert done.stdout.split()[1::2] == list("123456") and not list(shell.folder.glob("*.txt"))
+
+
+@long
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cat {} | mytool | gzip >{}.gz && rm {}",
+        "$(echo MYTOOL | tr A-Z a-z) <{} 2>/dev/null | gzip >{}.gz && rm {}",
+        'python3 -c "import os; os.system(\\"my\\" + \\"tool 2>&-\\")" <{} | gzip >{}.gz && rm {}',
+    ],
+)
+def test_a_run_that_lacks_a_program_does_not_count(mesh, line):
+    mesh(f"{SIX}; mkdir ../bin; printf '#!/bin/sh\\nrev' > ../bin/mytool; chmod +x ../bin/mytool")
+    done = mesh(f"PATH=$PWD/../bin:$PATH; each 'sleep 0.5; {line}' ::: *.txt; zcat *.gz")
+    assert done.stdout.split()[::2] == list("123456") and "d1 is left out: a run lacked" in done.stderr
+
+
+@long
+@pytest.mark.parametrize("setup", ["export PYTHONPATH=$PWD/../src", "export PYTHONHOME= PYTHONPATH=../src"])
+def test_a_failing_device_does_not_drain_the_queue(mesh, setup):
+    mesh("mkdir ../src; echo 'import time; time.sleep(0.2)' > ../src/mylib.py; echo 'import mylib' > s.py")
+    done = mesh(f"{setup}; seq 30 | each python3 s.py")
+    assert "d1 is left out: a run failed there" in done.stderr and "30 on d0" in done.stderr
+    assert int(done.stderr.partition(" attempt")[0].split()[-1]) <= 10
+
+
+@long
+def test_a_failure_that_this_device_shares_is_believed(mesh):
+    done = mesh("seq 30 | each 'sleep 0.3; echo {} >> log; false'", 30)
+    assert " on d1" in done.stderr and sorted(map(int, mesh.files()["log"].split())) == list(range(1, 31))
+
+
+@long
+@pytest.mark.parametrize(
+    "line",
+    [
+        '[ -e "${n%.xmp}.raw" ] || rm $n',
+        "grep -rlx 4242 | sort",
+        "tar cf $n.tar $(echo SET | tr A-Z a-z) && tar xOf $n.tar | cksum && rm $n.tar",
+        "du -sb --exclude=. $(echo SET/BIG | tr A-Z a-z)",
+        "cat $(echo .SETTINGS | tr A-Z a-z) 2>/dev/null; true",
+        "d=$(dirname $(printenv PWD)); cat $d/.style 2>/dev/null; true",
+        "cat $(echo MANY | tr A-Z a-z)/*.txt | wc -l",
+        "readlink -f $n",
+        "cd $(echo SET | tr A-Z a-z) && git log --format=%s -- big",
+    ],
+)
+def test_a_run_sees_all_files(shell, line):
+    setup = """
+        mkdir set many; (seq 400000; echo 4242) | tee 1.raw 3.raw set/big > 5.raw; touch {1..6}.xmp
+        echo own > .settings; echo parent > ../.style; for n in {1..1500}; do echo x > many/$n.txt; done
+        git init -q ..; git add set; git -c user.name=n -c user.email=n commit -qm first
+    """
+    shell(setup)
+    expected, files = shell(f"for n in *.xmp; do ({line}); done").stdout, shell.files()
+    done = shell(f"touch {{1..6}}.xmp; each -k 'sleep 0.3; n={{}}; {line}' ::: *.xmp")
+    assert (done.stdout, shell.files()) == (expected, files)
+
+
+@long
+def test_a_large_output_of_an_earlier_job_is_replaced(shell):
+    script(shell, "open('out-' + name[0], 'w').write(open(name).read() * 6_000_000)")
+    shell(f"{SIX}; each python3 s.py ::: *.txt; echo edit 2 > 2.txt; each python3 s.py ::: *.txt")
+    assert shell("uniq out-2; ls out* | wc -l").stdout == "edit 2\n6\n"
+
+
+@long
+def test_equal_files_do_not_all_delete_themselves(shell):
+    script(
+        shell,
+        "time.sleep(int(name[0]) / 5)\nothers = set(os.listdir('.')) - {name}\n"
+        "if any(open(other).read() == open(name).read() for other in others): os.remove(name)",
+    )
+    shell("echo same | tee 1.txt 2.txt 3.txt; each python3 s.py ::: *.txt")
+    assert len(list(shell.folder.glob("*.txt"))) == 1
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("code", "lines"),
+    [
+        ("print(name, file=open('shared', 'a'))", list("123456")),
+        ("os.system('echo done | tee -a sha' + 'red')", ["done"] * 6),
+        ("os.system(f'[ -s shared ] || echo head >> shared; echo {name} >> shared')", [*"123456", "head"]),
+        (
+            "n = int(open('counter').read()); open('counter', 'w').write(str(n + 1)); open('shared', 'w').write(str(n))",
+            ["5"],
+        ),
+        ("print('base\\nnew', file=open('list', 'w')); shutil.copy('list', 'shared')", ["base", "new"]),
+    ],
+)
+def test_runs_share_a_file(shell, code, lines):
+    script(shell, code)
+    shell("echo 0 > counter; echo base > list; seq 6 | each python3 s.py")
+    files = shell.files()
+    assert sorted(files["shared"].decode().split()) == lines and files["list"].count(b"new") <= 1
+    assert not [name for name in files if "conflict" in name]
+
+
+@long
+def test_a_header_is_written_once(shell):
+    shell("each 'sleep 0.{}; [ -s r.csv ] || echo head >>r.csv; echo {} >>r.csv' ::: 1 3 5 7")
+    assert sorted(shell.files()["r.csv"].split()) == [b"1", b"3", b"5", b"7", b"head"]
+
+
+@long
+def test_runs_share_a_database(shell):
+    insert = "create table if not exists t (n); insert into t values ({name})"
+    script(shell, f"import sqlite3\nsqlite3.connect('r' + '.db').executescript(f{insert!r})")
+    shell("seq 6 | each python3 s.py")
+    with closing(sqlite3.connect(shell.folder / "r.db")) as database:
+        assert sorted(n for (n,) in database.execute("select n from t")) == [1, 2, 3, 4, 5, 6]
+
+
+@long
+@pytest.mark.parametrize("ending", ["", "; rm in.dat"])
+def test_a_scratch_name_works_in_parallel(shell, ending):
+    """Each run records when it starts and ends."""
+    shell(
+        f"{SIX}; printf '#!/bin/sh\\ndate +%%s.%%N; sleep 1; rev in.dat > out.dat; date +%%s.%%N' > solve; chmod +x solve"
+    )
+    done = shell(f"each 'cp {{}} in.dat; ./solve; mv out.dat {{.}}.out{ending}' ::: *.txt")
+    assert shell("cat *.out").stdout.split()[::2] == list("123456")
+    times = list(map(float, done.stdout.split()))
+    spans = sorted(zip(times[::2], times[1::2], strict=True))
+    assert sum(later[0] < earlier[1] for earlier, later in zip(spans, spans[1:], strict=False)) >= 2
+    assert "attempts" not in done.stderr
+
+
+@long
+def test_moves_links_and_attributes_are_those_of_a_shell(shell):
+    shell(f"{SIX}; mkdir o; truncate -s 40M 1.txt; chown 12:34 1.txt 2.txt || true")
+    os.setxattr(shell.folder / "2.txt", "user.tag", b"kept")
+    before = [(shell.folder / f"{n}.txt").stat() for n in (1, 2)]
+    shell("each mv {} o/ ::: 1.txt 2.txt; each ln {} o/ ::: 3.txt; each chgrp 34 ::: 4.txt; each chmod 600 ::: 5.txt")
+    after = [(shell.folder / f"o/{n}.txt").stat() for n in (1, 2)]
+    assert [(s.st_ino, s.st_uid, s.st_blocks) for s in after] == [(s.st_ino, s.st_uid, s.st_blocks) for s in before]
+    assert os.getxattr(shell.folder / "o/2.txt", "user.tag") == b"kept"
+    assert shell("stat -c %h 3.txt; stat -c %g 4.txt; stat -c %a 5.txt").stdout.split() == ["2", "34", "600"]
+
+
+@long
+def test_outputs_keep_the_order_of_their_times(shell):
+    rules = "app: z.o\\n\\tsleep 0.05; cp z.o app\\nz.o: z.c\\n\\tcp z.c z.o\\n"
+    shell(f"for d in a b c d; do mkdir $d; touch $d/z.c; printf '{rules}' > $d/Makefile; done")
+    shell("each make -C ::: a b c d; for d in a b c d; do make -qC $d || exit; done")
+
+
+@long
+def test_a_retry_continues_from_its_checkpoint(shell):
+    line = "'n=$(cat {}.ckpt 2>/dev/null); echo x$n > {}.ckpt; [ $n. = xx. ] || sleep 60'"
+    shell(f"each --timeout 1.5 --retries 3 {line} ::: a b c")
+    assert shell.files() == dict.fromkeys(["a.ckpt", "b.ckpt", "c.ckpt"], b"xxx\n")
+
+
+@long
+def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
+    count = 4 if shell.device else 2
+    script(
+        shell,
+        f"open(name + '.ckpt', 'w').write('x'); os.remove(name); os.mkdir({str(tmp_path)!r} + '/' + name)\ntime.sleep(600)",
+    )
+    process = shell.start(f"touch $(seq {count}); exec each python3 s.py ::: $(seq {count})")
+    wait_for(lambda: len(list(tmp_path.glob("[0-9]"))) == count, "all have begun")
+    process.send_signal(signal.SIGINT)
+    assert f"kept {count} new files" in shell.finish(process, 130).stderr
+    assert set(shell.files()) == {"s.py", *(f"{n + 1}{end}" for n in range(count) for end in ("", ".ckpt"))}
+
+
+@long
+def test_no_repeat_fails_the_run_instead(shell, tmp_path):
+    script(shell, f"print(name, file=open({str(tmp_path / 'sent')!r}, 'a')); shutil.move(name, '../' + name)")
+    done = shell(f"{SIX}; each --no-repeat python3 s.py ::: *.txt", 6)
+    assert "use --in-place" in done.stderr and len((tmp_path / "sent").read_text().split()) == 6
+    assert len(list(shell.folder.glob("*.txt"))) == 6
+
+
+@long
+def test_a_folder_that_is_too_large_to_copy_is_used_in_place(tmp_path):
+    shell = make_shell(tmp_path)
+    done = shell(
+        "seq -f %g.in 21000 | xargs touch; each 'echo {} > scratch; sleep 0.2; cat scratch; ls | wc -l' ::: 1 2"
+    )
+    assert sorted(done.stdout.split()) == ["1", "2", "21001", "21001"] and "in place, one at a time" in done.stderr
+
+
+@long
+@pytest.mark.parametrize("grid", ["h=1,2 l=10,20,30", "h=0,2,1 l=20,10", "h=2 l=-5,20"])
+def test_a_changed_study_resumes_by_its_values(tmp_path, grid):
+    shell = make_shell(tmp_path)
+    shell(f"each --grid h=1,2 l=10,20 'echo {{h}},{{l}} >> log'; each --resume --grid {grid} 'echo {{h}},{{l}} >> log'")
+    heights, loads = (part[2:].split(",") for part in grid.split())
+    expected = sorted({f"{h},{n}" for h in heights for n in loads} | {"1,10", "1,20", "2,10", "2,20"})
+    rows = list(csv.DictReader(shell.files()["results.csv"].decode().splitlines()))
+    assert sorted(f"{row['h']},{row['l']}" for row in rows) == expected == sorted(shell.files()["log"].decode().split())
+
+
+@long
+@pytest.mark.parametrize(
+    ("line", "check"),
+    [
+        ("cat {} | mytool > {}.out", "cat *.out | wc -w | grep -x 12"),
+        ("./next.py {}", "grep -x 6 counter"),
+        ("./move.py {}", "ls ../archive | wc -l | grep -x 6"),
+        ("cat $(echo .ENV | tr A-Z a-z) > {}.out || true", "cat *.out | wc -l | grep -x 6"),
+    ],
+)
+@pytest.mark.parametrize(
+    "loop", ['Grid.ForEach(f in Files.Glob("*.txt")) => RUN;', 'Parallel.ForEach(f in Files.Glob("*.txt")) { RUN; }']
+)
+def test_scripts_follow_the_same_rules(shell, line, check, loop):
+    script(shell, "n = int(open('counter').read()); time.sleep(0.1); open('counter', 'w').write(str(n + 1))", "next.py")
+    script(shell, "os.makedirs('../archive', exist_ok=True); shutil.move(name, '../archive')", "move.py")
+    call = f'Program.Run("sleep 0.3; {line.replace("./", "python3 ")}", f)'
+    (shell.folder / "a.wit").write_text(f"Job:Main() {{ {loop.replace('RUN', call)} }}")
+    shell(f"{SIX}; echo 0 | tee counter .env; mkdir ../bin; cp /bin/cat ../bin/mytool")
+    shell(f"PATH=$PWD/../bin:$PATH; meshwit run a.wit && {check}")
