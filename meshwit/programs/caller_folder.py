@@ -16,9 +16,11 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource
+from meshwit.model.job_environment import folder_variables
 from meshwit.programs.command_needs import CommandNeeds, function_variable
 from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
+from meshwit.programs.run_host import find_missing_locales
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import Content, ContentPacker, EntryKind, PathEntry
 from meshwit.workspace.folder_listing import Audience, FolderListing
@@ -98,6 +100,7 @@ class CallerFolder:
         self.search_path = environment.get("PATH")
         self._environment, self._compares_all_programs = environment, compares_all_programs
         self._locale = {name: value for name, value in environment.items() if _CHANGES_OUTPUT.fullmatch(name)}
+        self._locale |= dict.fromkeys(find_missing_locales(self._locale), "C")  # what programs fall back to here
         self._umask = SYSTEM.umask()
         self._lock = threading.Lock()
         self._number = 0
@@ -218,6 +221,7 @@ class CallerFolder:
         fields = {
             "lineage": lineage,
             "real_root": os.fsencode(self.folder.drive) if is_owner else None,
+            "folder_variables": self._folder_variables if is_owner else {},
             "caller_programs": (
                 self._all_programs
                 if is_owner and self._compares_all_programs
@@ -240,6 +244,11 @@ class CallerFolder:
     @cached_property
     def _described(self) -> FolderSnapshot:
         return FolderSnapshot(self.folder, None)
+
+    @cached_property
+    def _folder_variables(self) -> dict[bytes, list[bytes]]:
+        found = folder_variables(self._environment, self.folder)
+        return {os.fsencode(name): list(map(os.fsencode, entries)) for name, entries in found.items()}
 
     @cached_property
     def _all_programs(self) -> Content:

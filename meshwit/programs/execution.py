@@ -21,7 +21,7 @@ from meshwit.programs.home_copy import HomeCopy
 from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.process import run_process, shell_arguments
-from meshwit.programs.run_host import RunHost, check_device, run_environment
+from meshwit.programs.run_host import RunHost, adapt_variables, check_device, rebase_variables
 from meshwit.workspace.copies import KeptWorkspace, Workspace
 from meshwit.workspace.copy_changes import replace_root
 from meshwit.workspace.entries import ContentPacker, open_content
@@ -58,7 +58,7 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
 class _Execution:
     def __init__(self, request: RunRequest, host: RunHost, *, log: bool) -> None:
         self._request, self._host, self._logs = request, host, log
-        self._environment = run_environment(request, host)
+        self._environment, _, self._missing_locales = adapt_variables(request, host)
         self._environment.pop(HOME_VARIABLE, None)
         self._proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
@@ -102,6 +102,7 @@ class _Execution:
 
     def _run_in_copy(self, workspace: Workspace) -> RunReply:
         request, stubs = self._request, _stubs_of(workspace.private)
+        self._environment |= rebase_variables(request, self._host, self._environment, workspace.folder)
         if request.caller_programs and not self._host.is_home:
             with open_content(request.caller_programs, self._host.store) as names:
                 self._environment["PATH"] = stubs.extend(self._environment.get("PATH", os.defpath), names.read())
@@ -139,6 +140,7 @@ class _Execution:
             left_processes=ended.left_processes,
             timed_out=ended.timed_out,
             proof=self._proof,
+            missing_locales=self._missing_locales,
         )
         return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
 

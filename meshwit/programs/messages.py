@@ -44,6 +44,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         caller_programs: programs that the caller has, separated by `/`.
         alone: with `in_place`, wait for other such runs in the folder.
         wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
+        folder_variables: the entries of variables with paths in the folder; see `job_environment.folder_variables`.
     """
 
     command: bytes
@@ -70,6 +71,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     caller_programs: Content = b""
     alone: bool = False
     wants_leftovers: bool = False
+    folder_variables: dict[bytes, list[bytes]] = {}
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -82,6 +84,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         left_processes: processes outlived it, and were killed.
         proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device.
         why_in_place: completes "it ...", if the caller's device could not copy the folder.
+        missing_locales: the caller's locales that the device replaced by a neutral one.
     """
 
     exit_code: int = 0
@@ -99,6 +102,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     findings: CopyFindings = CopyFindings()
     proof: str = ""
     why_in_place: str = ""
+    missing_locales: list[str] = []
 
     @property
     def status(self) -> int:

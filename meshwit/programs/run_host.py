@@ -85,17 +85,31 @@ def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     variables.pop("PWD", None)
     variables[IN_RUN_VARIABLE] = "1"
     variables |= {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}
-    missing = {} if host.is_home else _missing_locales(variables)
+    missing = {} if host.is_home else find_missing_locales(variables)
     variables |= dict.fromkeys(missing, next(filter(_has_locale, _NEUTRAL_LOCALES), "C"))
     dropped = {name: value for name, value in dropped.items() if name not in explicit}
     return RunVariables(variables, dropped, sorted(set(missing.values())))
+
+
+def rebase_variables(request: RunRequest, host: RunHost, present: Mapping[str, str], copy: Path) -> dict[str, str]:
+    """The variables that name paths in the caller's folder, for its copy on another device.
+
+    One that the run has already, with relative paths only, keeps its value.
+    """
+    rebased = {}
+    for encoded, entries in () if host.is_home else request.folder_variables.items():
+        name, paths = os.fsdecode(encoded), list(map(os.fsdecode, entries))
+        if list(map(Path, present.get(name, os.sep).split(os.pathsep))) != list(map(Path, paths)):
+            rebased[name] = os.pathsep.join(path and str(copy / path) for path in paths)
+    return rebased
 
 
 def _is_from_windows(host: RunHost) -> bool:
     return host.variables.get("OS") == "Windows_NT"
 
 
-def _missing_locales(variables: Mapping[str, str]) -> dict[str, str]:
+def find_missing_locales(variables: Mapping[str, str]) -> dict[str, str]:
+    """The variables that select a locale which this device lacks."""
     names = ["LC_ALL"] if variables.get("LC_ALL") else filter(_LOCALE.fullmatch, variables)
     return {name: variables[name] for name in names if variables[name] and not _has_locale(variables[name])}
 
@@ -124,7 +138,7 @@ def check_device(request: RunRequest, host: RunHost, search_path: str | None) ->
 
 def _check_locale(request: RunRequest) -> None:
     """A neutral locale has the same characters, but another order and other formats."""
-    missing = _missing_locales({os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()})
+    missing = find_missing_locales({os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()})
     for locale in missing.values():
         words = ShellScanner().feed(os.fsdecode(request.command)).words()
         uses_locale = any(

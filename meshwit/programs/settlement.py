@@ -182,6 +182,9 @@ class Settlement:
             warnings.append(ActivityWarning("file-deleted", message))
         for path in attempt.findings.with_copy_path[:1]:
             warnings.append(ActivityWarning("copy-path", f"{shown(path)} contains the path of a temporary copy"))
+        for locale in reply.missing_locales[:1]:
+            message = f"{reply.device} lacks the locale {locale}, and ran it with a neutral one in UTF-8"
+            warnings.append(ActivityWarning("locale-missing", message))
         if reply.left_processes:
             warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
         return warnings

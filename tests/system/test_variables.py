@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -10,7 +11,9 @@ import pytest
 from meshwit.model.job_environment import adopt_variables, folder_variables
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.run_host import RunHost, adapt_variables, check_device
+from tests.netlab import require_netlab
 from tests.portability import needs_linux
+from tests.programs.hosts import Shell, own_devices
 
 MISSING_LOCALE = {b"LANG": b"tlh_QO.UTF-8"}
 
@@ -84,3 +87,22 @@ def test_a_device_refuses_a_command_that_needs_the_missing_locale(tmp_path, comm
     check_device(RunRequest(command, variables={b"LANG": b"C.UTF-8"}), host, None)
     with pytest.raises(ValueError, match="tlh_QO"):
         check_device(RunRequest(command, variables=variables), host, None)
+
+
+@pytest.mark.long
+def test_variables_and_locales_give_the_callers_results_on_another_host(tmp_path):
+    require_netlab()
+    with own_devices(2, tmp_path) as made:
+        shell = Shell(tmp_path / "work" / "job", made[0], "meshwit each --requires 'not home'")
+        shell("mkdir src; echo 'rate = 7' >src/model.py; echo 9 >src/seed; echo é >word")
+        code = "import os, model; print(model.rate, open(os.environ['SEED']).read().strip(), os.environ['CONF'])"
+        (shell.folder / "main.py").write_text(code + "; print(os.environ.get('HF_HOME'))")
+        exports = "export SEED=$PWD/src/seed CONF=./src/seed HF_HOME=/Users/anna/hf"
+        for search_path in ("$PWD/src", "src"):
+            done = shell(f"{exports} PYTHONPATH={search_path}:$PYTHONPATH; each python -B main.py ::: 1")
+            assert done.stdout == f"7 9 ./src/seed\n{os.environ.get('HF_HOME')}\n", done.stderr
+        count = "export LC_ALL=tlh_QO.UTF-8; env wc -m <word; each 'wc -m <{}' ::: word"
+        assert shell(count).stdout == "3\n3\n"
+        shutil.copytree("/usr/lib/locale/C.utf8", tmp_path / "work" / "tlh_QO.UTF-8")  # only the caller sees it
+        done = shell(f"export LOCPATH={tmp_path}/work; {count}")
+        assert done.stdout == "2\n2\n" and "lacks the locale tlh_QO.UTF-8" in done.stderr
