@@ -119,7 +119,7 @@ def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
 
 def test_attack_a_lender_that_plants_one_file_leaves_and_its_work_recomputed(partners, tmp_path):
     borrower = partners[0]
-    prepare(tmp_path, "if [ $(cd; echo >> runs; wc -l < runs) = 9 ]; then echo > conftest.py; fi")
+    prepare(tmp_path, "case $1 in ?7.in) echo > conftest.py;; esac")
     outcome, report = finish(start(borrower, tmp_path, "run", "job.wit", "--borrow", "--json"))
     assert "has left this job" in report and "'conftest.py' is extra" in report, report
     [total] = json.loads(outcome)["borrowed"]
@@ -184,6 +184,14 @@ def test_borrowed_files_arrive_before_the_end_and_are_counted_when_they_have(par
     finally:
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=60)
+
+
+def test_each_fails_if_a_lender_differs_after_some_of_its_batches_were_used(partners, tmp_path):
+    prepare(tmp_path, "sleep 0.2; if [ ${2%.out} -gt 100 ]; then echo wrong > $2; fi")
+    command = ["each", "--borrow", "sh work.sh 0.in {}.out", ":::", *map(str, range(400))]
+    process = start(partners[0], tmp_path, *command)
+    _, report = process.communicate(timeout=600)
+    assert process.returncode and "already used" in report, report
 
 
 def test_a_job_says_why_it_does_not_use_a_lender(partners, tmp_path):

@@ -11,6 +11,7 @@ from meshwit.peer.exchange.contact import contacts as contacts_module
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import LinkError
 from tests.exchange.meshes import (
+    call,
     commands,
     contacts,
     find_lenders,
@@ -23,6 +24,8 @@ from tests.exchange.meshes import (
 )
 from tests.exchange.strangers import OFFER
 from tests.mesh.devices import wait_for
+from tests.netlab import require_netlab
+from tests.sandboxes import sandbox_of
 
 
 @pytest.fixture(autouse=True)
@@ -197,3 +200,17 @@ def test_commands_block_and_remove_a_partner(tmp_path):
         assert "only partners" in other.run("board", "--stop").stderr
         other.tell("exchange", "reset", "--yes")
         assert other.tell("exchange") == ""
+
+
+@pytest.mark.long
+def test_a_search_ignores_the_private_address_of_a_partner_that_it_finds_on_a_board(tmp_path):
+    require_netlab()
+    sandbox_of("")
+    with sites_with_board(tmp_path) as (_, borrower, lender):
+        call(borrower, "exchange/pair", token=call(lender, "exchange/invite")["token"])
+        assert call(borrower, "exchange/search", requirement="")["errors"]  # it may be the reason for no offer
+        lender.tell("lend", "--when", "always")
+        found = wait_for(
+            lambda: (found := call(borrower, "exchange/search", requirement=""))["offers"] and found, "an offer"
+        )
+        assert found["errors"] == []

@@ -182,12 +182,13 @@ class Warden:
         """All in the scratch folder, and deleted files that are still open."""
         folders = [str(self._policy.scratch)]
         while folders:
-            with contextlib.suppress(FileNotFoundError, NotADirectoryError), os.scandir(folders.pop()) as entries:
+            folder = folders.pop()
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError), _list_unnoticed(folder) as entries:
                 for entry in entries:
                     with contextlib.suppress(FileNotFoundError):
                         yield entry.stat(follow_symlinks=False)
                     if entry.is_dir(follow_symlinks=False):
-                        folders.append(entry.path)
+                        folders.append(os.path.join(folder, entry.name))
         for process in self._processes():
             with contextlib.suppress(OSError), os.scandir(f"/proc/{process.pid}/fd") as entries:
                 yield from (status for each in entries if not (status := each.stat()).st_nlink)
@@ -202,6 +203,20 @@ class Warden:
                     SYSTEM.end_group(os.getpgid(process.pid), force=True)  # atomic, even against a process that forks
             if self._childless.wait(0.005):
                 return
+
+
+@contextlib.contextmanager
+def _list_unnoticed(folder: str) -> Iterator[Iterator[os.DirEntry[str]]]:
+    """List a folder without changing its access time, by which a run's use of it is detected."""
+    try:
+        descriptor = os.open(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0) | getattr(os, "O_NOATIME", 0))
+    except PermissionError:  # only its owner may do that
+        descriptor = os.open(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))
+    try:
+        with os.scandir(descriptor) as entries:
+            yield entries
+    finally:
+        os.close(descriptor)
 
 
 def _resident_bytes(process: psutil.Process) -> int:
