@@ -180,11 +180,11 @@ class Home:
         Raises:
             TrustError: a running peer holds it, the name is invalid, or a file is damaged.
         """
+        if name is not None and not _PROFILE_NAME.fullmatch(name):
+            raise TrustError(f"{name[:80]!r} is not a valid name for a profile", "use letters, digits, dots and dashes")
         self.folder = claim_folder(self.folder)
         if name is None:
             return self._first_free(entropy)
-        if not _PROFILE_NAME.fullmatch(name):
-            raise TrustError(f"{name[:80]!r} is not a valid name for a profile", "use letters, digits, dots and dashes")
         profile = self._take(name, entropy)
         if profile is None:
             raise ProfileHeldError(f"the profile {name} is in use by a running peer", "stop it first: meshwit down")
