@@ -12,7 +12,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -74,6 +74,7 @@ from meshwit.plugins.discovery import BrokenController, installed
 from meshwit.plugins.registry import ControllerClash, controller_versions
 from meshwit.system import SYSTEM
 from meshwit.version import __version__
+from meshwit.workspace.journal import recover as recover_folders
 
 HOSTS: Final = ("0.0.0.0", "::")
 LOOPBACK: Final = "127.0.0.1"
@@ -99,6 +100,8 @@ async def running_parts(
     """
     if options.map_port and not is_installed(port_mapping.LIBRARY):
         raise UpError("--map-port needs a package that is not installed", install_command("router"))
+    with suppress(OSError):  # the next job in that folder reports it
+        await asyncio.to_thread(recover_folders)
     saved = load_state(profile.folder)
     options = saved.completed(options)
     chosen = msgspec.structs.replace(

@@ -79,7 +79,8 @@ def kill_at_random(folder, kills, prepare=lambda chance: None, apply=Change.appl
         was_killed = kill_during(lambda change=change: apply(change), chance.randint(1, 110)) is None
         kill_during(recover, chance.randint(1, 40))  # recovery can be interrupted too
         recover()
-        assert (tree := read_tree(folder)) in (change.before, change.after), seed
+        tree = read_tree(folder)
+        assert tree in (change.before, change.after), seed
         outcomes["applied" if tree == change.after else "not applied"] += was_killed
         if tree == change.after:
             (folder.parent / "filler").unlink(missing_ok=True)

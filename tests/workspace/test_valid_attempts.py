@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import itertools
 import os
 import shutil
 import signal
@@ -186,7 +187,7 @@ def test_a_scratch_name_works_in_parallel(shell, ending):
     assert shell("cat *.out").stdout.split()[::2] == list("123456")
     times = list(map(float, done.stdout.split()))
     spans = sorted(zip(times[::2], times[1::2], strict=True))
-    assert sum(later[0] < earlier[1] for earlier, later in zip(spans, spans[1:], strict=False)) >= 2
+    assert sum(later[0] < earlier[1] for earlier, later in itertools.pairwise(spans)) >= 2
     assert "attempts" not in done.stderr
 
 
