@@ -79,11 +79,12 @@ class CallerFolder:
     Args:
         environment: the caller's variables.
         audience: who may get the requests.
-        compares_all_programs: the owner's devices learn all of the caller's programs, not only those in the command.
 
     Attributes:
         token: identifies the job in requests.
         secret: see `HOME_VARIABLE`.
+        is_unrestricted: the job asks for no special device, so runs must not depend on the programs or folders in which
+            other devices differ from this one.
     """
 
     def __init__(
@@ -92,13 +93,11 @@ class CallerFolder:
         store: BlobSource,
         environment: Mapping[str, str],
         audience: Audience = Audience.OTHERS,
-        *,
-        compares_all_programs: bool = False,
     ) -> None:
         self.folder, self.store, self.audience = folder, store, audience
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
         self.search_path = environment.get("PATH")
-        self._environment, self._compares_all_programs = environment, compares_all_programs
+        self._environment, self.is_unrestricted = environment, False
         self._locale = {name: value for name, value in environment.items() if _CHANGES_OUTPUT.fullmatch(name)}
         self._locale |= dict.fromkeys(find_missing_locales(self._locale), "C")  # what programs fall back to here
         self._umask = SYSTEM.umask()
@@ -180,6 +179,7 @@ class CallerFolder:
             named=list(map(os.fsencode, needs.paths)),
             patterns=list(map(os.fsencode, patterns)),
             is_partial=view.is_partial,
+            is_fenced=self.is_unrestricted and options.allows_repeats,
             alone=is_alone,
             **fields,
         )
@@ -224,7 +224,7 @@ class CallerFolder:
             "folder_variables": self._folder_variables if is_owner else {},
             "caller_programs": (
                 self._all_programs
-                if is_owner and self._compares_all_programs
+                if is_owner and self.is_unrestricted
                 else os.fsencode("/".join(select_installed(needs.programs, self.search_path)))
             ),
         }

@@ -11,7 +11,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunReques
 from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.process import run_process, shell_arguments
 from meshwit.programs.run_host import RunHost, adapt_variables, check_device, rebase_variables
+from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.workspace.copies import KeptWorkspace, Workspace
 from meshwit.workspace.copy_changes import replace_root
 from meshwit.workspace.entries import ContentPacker, open_content
@@ -33,6 +34,8 @@ from meshwit.workspace.validation import Attempt, check_findings
 
 LOGGED_BYTES: Final = 2000
 """The end of each output stream that goes into the job's log."""
+EXAMINED_BYTES: Final = 16 * 1024
+"""The end of stderr in which a write that was denied is looked for."""
 FULL_BYTES: Final = 64 * 1024
 """With less free space after a run, its files may be cut short."""
 SHUTDOWN_S: Final = 3.0
@@ -41,6 +44,7 @@ NESTING_VARIABLE: Final = "MESHWIT_RUN_NESTING"
 """A run that holds a folder's lock may start a job there, whose runs need another lock."""
 _workspace: Final = KeptWorkspace()
 _home_copy: Final = HomeCopy()
+_fence: Final = WriteFence()
 _stubs_of: Final = lru_cache(1)(ProgramStubs)
 
 
@@ -63,7 +67,7 @@ class _Execution:
         self._proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
         self._home = Path(folder) if folder else None
-        self._packer = ContentPacker(host.store)
+        self._packer, self._denied = ContentPacker(host.store), b""
 
     def perform(self) -> RunReply:
         request, why_in_place = self._request, ""
@@ -110,7 +114,16 @@ class _Execution:
             marked_attempt(workspace.private, workspace.folder, request.job),
             workspace.watching([*request.files, *request.named]) as on_start,
         ):
-            reply = self._run(workspace, workspace.folder, on_start)
+            run = partial(self._run, workspace, workspace.folder, on_start)
+            if request.is_fenced and not self._host.is_home:
+                reply, was_fenced = _fence.call(run, request.job, self._host.scratch, self._environment)
+            else:
+                reply, was_fenced = run(), False
+        errors = _read_end(workspace.private / "stderr", EXAMINED_BYTES) if was_fenced else b""
+        if errors and reply.exit_code and _fence.open_if_needed(request.job, errors):
+            _workspace.discard()
+            return _Execution(request, self._host, log=self._logs).perform()
+        self._denied = find_denied_path(errors)
         return self._finish(reply, workspace, in_copy=True)
 
     def _run(
@@ -176,6 +189,7 @@ class _Execution:
         )
         findings = msgspec.structs.replace(
             findings,
+            outside=findings.outside or self._denied,
             programs=_stubs_of(workspace.private).take_started(),
             is_approximate=findings.is_approximate or bool(self._home and _home_copy.differs_in_case),
         )
@@ -184,8 +198,12 @@ class _Execution:
         return msgspec.structs.replace(reply, changes=changes, missed=missed, findings=findings)
 
 
-def _log_end(file: Path) -> None:
+def _read_end(file: Path, size: int) -> bytes:
     with file.open("rb") as output:
-        output.seek(max(0, file.stat().st_size - LOGGED_BYTES))
-        if b"\0" not in (end := output.read(LOGGED_BYTES)):
-            print(end.decode(errors="replace").removesuffix("\n"))
+        output.seek(max(0, file.stat().st_size - size))
+        return output.read(size)
+
+
+def _log_end(file: Path) -> None:
+    if b"\0" not in (end := _read_end(file, LOGGED_BYTES)):
+        print(end.decode(errors="replace").removesuffix("\n"))

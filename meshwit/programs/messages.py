@@ -42,6 +42,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         lineage: the encoded `Lineage` of the folder.
         real_root: what the root of the lineage is called on the caller's device; None if its names are made up.
         caller_programs: programs that the caller has, separated by `/`.
+        is_fenced: the caller's device can repeat it, so it should not write to another device's own folders.
         alone: with `in_place`, wait for other such runs in the folder.
         wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
         folder_variables: the entries of variables with paths in the folder; see `job_environment.folder_variables`.
@@ -69,6 +70,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     lineage: Content = b""
     real_root: bytes | None = None
     caller_programs: Content = b""
+    is_fenced: bool = False
     alone: bool = False
     wants_leftovers: bool = False
     folder_variables: dict[bytes, list[bytes]] = {}

@@ -42,7 +42,8 @@ def copy_ownership(original: Path, copy: Path | int) -> None:
 
 def read_ownership(file: Path | int) -> tuple[object, ...]:
     """What `copy_ownership` copies, for comparison. Raises OSError."""
-    status, attributes = os.stat(file), []
+    status = os.stat(file)
+    attributes: list[tuple[str, bytes]] = []
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             attributes = [(name, os.getxattr(file, name)) for name in sorted(os.listxattr(file))]

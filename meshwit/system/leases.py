@@ -10,6 +10,7 @@ import contextlib
 import signal
 import struct
 import sys
+import time
 from typing import Final
 
 from meshwit.lazy import lazy_module
@@ -64,5 +65,8 @@ def is_awaited(descriptor: int) -> bool:
 def await_break(timeout_s: float) -> None:
     """Return when a lease that names this thread may have been broken, or after a time."""
     if sys.platform == "linux":
-        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGURG])
-        signal.sigtimedwait([signal.SIGURG], timeout_s)
+        with contextlib.suppress(OSError):  # a sandbox may forbid it
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGURG])
+            signal.sigtimedwait([signal.SIGURG], timeout_s)
+            return
+    time.sleep(timeout_s)

@@ -80,6 +80,27 @@ def test_a_run_that_lacks_a_program_does_not_count(mesh, line):
 
 
 @long
+@pytest.mark.parametrize(
+    "code",
+    [
+        "os.makedirs(to, exist_ok=True); shutil.copy(name, to)",
+        "os.system(f'mkdir -p {to}; cp {name} {to}; echo done')",
+        "os.system(f'exec 2>&-; mkdir -p {to} && cp {name} {to}') and sys.exit(3)",
+    ],
+)
+def test_results_outside_the_copy_arrive_here(mesh, code):
+    script(mesh, f"to = os.path.expanduser('~/{mesh.folder.parents[2].name}')\n{code}")
+    assert mesh(f"{SIX}; each python3 s.py ::: *.txt >&2; ls ~/{mesh.folder.parents[2].name} | wc -l").stdout == "6\n"
+
+
+@long
+@pytest.mark.parametrize("line", ["touch $(printenv HOME)/.cache/{} $(mktemp)", "unshare -m mount -t tmpfs {} ."])
+def test_caches_and_containers_work_on_other_devices(mesh, line):
+    done = mesh(f"mkdir -p ~/.cache; seq 8 | each 'sleep 0.5; {line}'")
+    assert " on d1" in done.stderr and "repeated" not in done.stderr
+
+
+@long
 @pytest.mark.parametrize("setup", ["export PYTHONPATH=$PWD/../src", "export PYTHONHOME= PYTHONPATH=../src"])
 def test_a_failing_device_does_not_drain_the_queue(mesh, setup):
     mesh("mkdir ../src; echo 'import time; time.sleep(0.2)' > ../src/mylib.py; echo 'import mylib' > s.py")
@@ -147,7 +168,7 @@ def test_equal_files_do_not_all_delete_themselves(shell):
         ("os.system('echo done | tee -a sha' + 'red')", ["done"] * 6),
         ("os.system(f'[ -s shared ] || echo head >> shared; echo {name} >> shared')", [*"123456", "head"]),
         (
-            "n = int(open('counter').read()); open('counter', 'w').write(str(n + 1)); open('shared', 'w').write(str(n))",
+            "n = int(open('counter').read())\nopen('counter', 'w').write(str(n + 1)); print(n, file=open('shared', 'w'))",
             ["5"],
         ),
         ("print('base\\nnew', file=open('list', 'w')); shutil.copy('list', 'shared')", ["base", "new"]),

@@ -97,14 +97,12 @@ class RunStreams:
         is_private = not self.borrows and all(member.own or member.me or member.state == "left" for member in members)
         self._is_private = is_private or placement.requires.strip() == "mine"
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
-        is_unrestricted = not placement.requires and placement.resources == Resources()
-        self.folder = CallerFolder(
-            Path.cwd(), self.store, dict(os.environ), audience, compares_all_programs=is_unrestricted
-        )
+        self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
         self._calling = CallingProgram(uuid.uuid4().hex, environment=current_environment().variables | home, name=name)
         offered = next((member.capabilities for member in members if member.me), {})
         self.has_home = peer is None or self._may_run_here(offered)
+        self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
 
     @property
     def slots(self) -> int:

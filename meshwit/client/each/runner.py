@@ -258,7 +258,7 @@ class Runner:
 
         outcome: SettledRun | RunCourse
         if isinstance(error := self._find_error(future), StreamEndedError) and one.discarded:
-            self._policy.has_home = False
+            self._policy.has_home = self._folder.is_unrestricted = False
             self._settle(*one.discarded, on_end)
             return
         if error is not None:

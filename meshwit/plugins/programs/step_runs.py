@@ -59,6 +59,7 @@ class StepRuns:
                 self._others.setdefault(peer, "")
                 if self.has_home and course.place > RunPlace.ANYWHERE:
                     return "the run needs the caller's device"
+            self._folder.is_unrestricted = self.has_home
             call = ScriptRun(*self._arguments_of(item))
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
             prepared = call.prepare(self._folder, course, audience)

@@ -40,6 +40,7 @@ from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.unpacked_modules import ABOVE
+from meshwit.system.network_mounts import list_network_mounts
 
 if TYPE_CHECKING:
     from meshwit.pycall.worker.file_accesses import FileAccesses
@@ -73,9 +74,6 @@ _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
 _SYSTEM: Final = (
     "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *WITH_DATA,
     "/System", "/Library", "/Applications", "/private/etc", "/private/var/db",
-)  # fmt: skip
-_NETWORKED: Final = (
-    "nfs", "cifs", "smb", "afpfs", "9p", "ceph", "glusterfs", "lustre", "beegfs", "gpfs", "fuse.", "webdav",
 )  # fmt: skip
 _INNER: Final = frozenset({"os", "posixpath", "ntpath", "genericpath", "pathlib", "glob", "subprocess", "io", "shutil"})
 """Modules and packages through which functions ask for files."""
@@ -433,13 +431,7 @@ def _asks_for_itself() -> bool:
 @lru_cache(1)
 def _network_folders() -> tuple[str, ...]:
     """Mount points of network drives."""
-    return ("\\\\", "//", *_mounted())
-
-
-def _mounted() -> Iterator[str]:
-    for each in psutil.disk_partitions(all=True):
-        if each.fstype.startswith(_NETWORKED) or "remote" in each.opts.split(","):
-            yield os.path.join(each.mountpoint, "")
+    return ("\\\\", "//", *list_network_mounts())
 
 
 use_released_name(__name__)

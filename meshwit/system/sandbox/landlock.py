@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import struct
 import sys
+from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
@@ -51,6 +53,29 @@ def landlock_abi() -> int:
     return abi
 
 
+def limit_writes(writable: Iterable[str]) -> None:
+    """Let the calling thread and its future children change files only at or below these paths. Raises OSError."""
+    landlock_abi()
+    writes = _ALL & ~(_EXECUTE | _READ_FILE | _READ_DIR)
+    ruleset = call_libc("syscall", _CREATE_RULESET, struct.pack("=Q", writes), 8, 0)
+    try:
+        for path in writable:
+            with contextlib.suppress(OSError):
+                _allow(ruleset, path, writes if os.path.isdir(path) else _WRITE_FILE | _TRUNCATE)
+        call_libc("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        call_libc("syscall", _RESTRICT_SELF, ruleset, 0)
+    finally:
+        os.close(ruleset)
+
+
+def _allow(ruleset: int, path: str, rights: int) -> None:
+    descriptor = os.open(path, os.O_PATH)
+    try:
+        call_libc("syscall", _ADD_RULE, ruleset, 1, struct.pack("=Qi", rights, descriptor), 0)
+    finally:
+        os.close(descriptor)
+
+
 def restrict_self(policy: SandboxPolicy, abi: int) -> None:
     """Give up all other files and all capabilities, also for future children. Raises OSError."""
     handled = struct.pack("=QQQ", _ALL, 0, _SCOPE_SOCKETS_AND_SIGNALS if abi >= ABI_SIGNALS else 0)
@@ -60,9 +85,7 @@ def restrict_self(policy: SandboxPolicy, abi: int) -> None:
         rules[path] = _EXECUTE | _READ_FILE | (_READ_DIR if os.path.isdir(path) else 0)
     rules[str(policy.scratch)] = _ALL & ~_MAKE_DEVICE
     for path in filter(os.path.exists, rules):
-        descriptor = os.open(path, os.O_PATH)
-        call_libc("syscall", _ADD_RULE, ruleset, 1, struct.pack("=Qi", rules[path], descriptor), 0)
-        os.close(descriptor)
+        _allow(ruleset, path, rules[path])
     call_libc("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     call_libc("capset", struct.pack("=Ii", _CAPABILITY_VERSION, 0), bytes(24))
     call_libc("syscall", _RESTRICT_SELF, ruleset, 0)

@@ -1,0 +1,79 @@
+"""Keeps a run on another device from leaving its results there, where its caller would never find them.
+
+Linux's Landlock lets the run write only to its copy and to places that hold no results: temporary folders, settings and
+caches, and network drives. Any other write fails, so the run is repeated on the caller's device. This guards against
+mistakes, and is no sandbox.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import tempfile
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, TypeVar
+
+from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
+from meshwit.system.network_mounts import list_network_mounts
+
+_landlock = lazy_module("meshwit.system.sandbox.landlock")
+
+T = TypeVar("T")
+_OF_THE_SYSTEM: Final = ("/tmp", "/var/tmp", "/dev", "/proc", "/sys", "/run/user", "/run/lock", "/var/cache")
+_PLACE_VARIABLE: Final = re.compile(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
+_DENIED_PATH: Final = re.compile(rb"(?m)^(?=.*Permission denied).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)")
+_NEEDS_PRIVILEGES: Final = re.compile(rb"(?i)\bmount|namespace|setuid|new.privileges|snap-confine|uid.?map")
+
+
+class WriteFence:
+    """The fence of one worker process."""
+
+    def __init__(self) -> None:
+        self._open_for = ""
+        self._writable: tuple[str, list[str]] = "", []
+
+    def call(
+        self, function: Callable[[], T], job: str, scratch: Path, environment: Mapping[str, str]
+    ) -> tuple[T, bool]:
+        """Call a function that starts a run. Also returns whether the run was fenced."""
+        if SYSTEM.name != "linux" or job == self._open_for:
+            return function(), False
+        if self._writable[0] != job:
+            self._writable = job, _list_writable(scratch, environment)
+
+        def call_fenced() -> tuple[T, bool]:
+            try:
+                _landlock.limit_writes(self._writable[1])
+            except OSError:
+                return function(), False
+            return function(), True
+
+        with ThreadPoolExecutor(1) as thread:  # the limit holds for one thread and its children, and for good
+            return thread.submit(call_fenced).result()
+
+    def open_if_needed(self, job: str, stderr: bytes) -> bool:
+        """After a failure: drop the fence for a job whose program needs to mount or to gain privileges, as containers
+        do, since Landlock forbids both. Returns whether that was the case."""
+        if _NEEDS_PRIVILEGES.search(stderr):
+            self._open_for = job
+        return self._open_for == job
+
+
+def find_denied_path(stderr: bytes) -> bytes:
+    """The path in an error message of a write that the fence may have stopped; empty if there is none."""
+    paths = _DENIED_PATH.findall(stderr)
+    return next((path for path in paths if b"/." not in path), b"")
+
+
+def _list_writable(scratch: Path, environment: Mapping[str, str]) -> list[str]:
+    named = [path for name, path in environment.items() if _PLACE_VARIABLE.fullmatch(name) and os.path.isabs(path)]
+    settings: list[str] = []
+    with contextlib.suppress(OSError):
+        home = Path(environment.get("HOME") or Path.home())
+        (home / ".cache").mkdir(0o700, exist_ok=True)
+        settings = list(map(str, home.glob(".*")))
+    return [str(scratch), tempfile.gettempdir(), *_OF_THE_SYSTEM, *named, *settings, *list_network_mounts()]
