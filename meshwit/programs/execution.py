@@ -100,6 +100,7 @@ class _Execution:
             return ""
         with open_content(request.lineage, self._host.store) as encoded:
             lineage = unpack([encoded.read()], Lineage) if request.lineage else [(b"above", []), (b"folder", [])]
+        workspace.allows_decoys = not self._host.is_own
         workspace.move_below(lineage, self._home, is_validated=bool(request.job))
         workspace.lay_out([*workspace.read_layers(request.layers), request.files], is_partial=request.is_partial)
         return ""

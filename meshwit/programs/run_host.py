@@ -40,6 +40,7 @@ class RunHost(NamedTuple):
         scratch: a folder for temporary files.
         is_home: it is the caller's device.
         variables: those of the caller that this device may know.
+        is_own: it belongs to the caller's owner.
     """
 
     name: str
@@ -47,6 +48,7 @@ class RunHost(NamedTuple):
     scratch: Path
     is_home: bool
     variables: Mapping[str, str]
+    is_own: bool = True
 
 
 class RunVariables(NamedTuple):

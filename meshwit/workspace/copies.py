@@ -52,6 +52,7 @@ class Workspace:
     Attributes:
         folder: the working directory of runs.
         private: for other files of a run, such as its output.
+        allows_decoys: runs have no effects outside the copy, so they may read false content before they are discarded.
     """
 
     def __init__(self, parent: Path, store: BlobSource, inner: Path = Path("above", "folder")) -> None:
@@ -61,6 +62,7 @@ class Workspace:
         self.private = Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
         self.folder = self.private / inner
         self.folder.mkdir(parents=True)
+        self.allows_decoys = False
         self._store = store
         self._placed: dict[bytes, LaidOut] = {}
         self._layers: dict[StoredContent, Entries] = {}
@@ -250,12 +252,12 @@ class Workspace:
         elif wanted.kind is EntryKind.LINK and isinstance(wanted.content, bytes):
             file.symlink_to(os.fsdecode(wanted.content))
         elif wanted.kind is EntryKind.OMITTED and not (wanted.is_file and self._source):
-            is_guard = not (wanted.is_file and self._has_leases and self._placeholders.make(path, file, wanted))
+            is_guard = not (self._make_placeholder(path, file, wanted) or self._make_decoy(file, wanted))
         elif wanted.content is not None and wanted.kind is not EntryKind.OMITTED:
             with open_content(wanted.content, self._store) as original, file.open("xb") as copy:
                 shutil.copyfileobj(original, copy, _CHUNK_BYTES)
             _set_attributes(file, wanted)
-        elif not (wanted.is_file and self._has_leases and self._placeholders.make(path, file, wanted)):
+        elif not self._make_placeholder(path, file, wanted):
             try:
                 entry = self._copy_original(path, file, is_named=not wanted.is_file)
             except (FileNotFoundError, NotADirectoryError):
@@ -273,6 +275,21 @@ class Workspace:
             read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
         )
         self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard)
+
+    def _make_placeholder(self, path: bytes, file: Path, entry: PathEntry) -> bool:
+        if entry.is_file and self._has_leases:
+            self._has_leases = self._placeholders.make(path, file, entry)
+        return entry.is_file and self._has_leases
+
+    def _make_decoy(self, file: Path, entry: PathEntry) -> bool:
+        if not (
+            entry.is_file and entry.size == 1 and self.allows_decoys and self._is_watching and self.recording.files
+        ):
+            return False
+        with file.open("xb") as decoy:
+            decoy.write(b"\0")
+        _set_attributes(file, entry)
+        return True
 
     def _copy_original(self, path: bytes, file: Path, *, is_named: bool) -> PathEntry:
         """Copy a file of this device as it is now, which may be newer than its listing."""

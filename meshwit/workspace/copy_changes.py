@@ -144,7 +144,8 @@ class ChangeFinder:
             if path == b".":
                 continue
             laid = self._placed.get(path)
-            if laid is None or laid.stamp != stamp_of(status):
+            is_read_decoy = laid and laid.entry.is_file and status.st_atime_ns > _UNREAD_NS
+            if laid is None or laid.stamp != stamp_of(status) or is_read_decoy:
                 self.touched.append(path)
             elif self._recording and status.st_atime_ns > _UNREAD_NS and laid.entry.kind is EntryKind.FILE:
                 self._read.append(path)

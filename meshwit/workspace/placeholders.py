@@ -1,11 +1,13 @@
-"""Stand-ins for the files that a copy does not hold. Both kinds reveal that a run needed the file.
+"""Stand-ins for the files that a copy does not hold. Each kind reveals that a run needed the file.
 
 A **placeholder** is an empty, sparse file with the size, mode and time of the original, under a lease. So listings and
 tests of existence are right, and a process that opens it waits. On the caller's device it is then filled. Elsewhere the
 run is stopped before it can read anything.
 
+A **decoy** is one byte whose access time shows a read. Sandboxes have no leases, and false content is harmless there.
+
 A **guard** is a dangling link, whose access time shows whether a run followed it. It stands for a folder that is not
-listed, and for a file where there are no leases.
+listed, and for a file where the other kinds do not work.
 """
 
 from __future__ import annotations

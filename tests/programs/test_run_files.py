@@ -17,6 +17,7 @@ from meshwit.programs.run_host import RunHost
 from meshwit.programs.served_folder import Describe, ServedFolder
 from meshwit.programs.settlement import Settlement
 from meshwit.programs.templates import Inputs, Template
+from meshwit.workspace.copies import Workspace
 from meshwit.workspace.entries import EntryKind, PathEntry, StoredContent
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.repeats import RunCourse, RunPlace
@@ -82,6 +83,18 @@ def test_a_run_that_uses_an_unsent_file_changes_nothing(runs, use):
     before = runs.shell.files()
     assert runs.start(f"touch new; {use} $(echo BIG | tr A-Z a-z); true")().cause == "used big, which was not sent"
     assert runs.shell.files() == before
+
+
+@pytest.mark.parametrize("has_leases", [True, False])
+def test_listing_a_folder_is_no_miss_but_searching_it_is(runs, monkeypatch, has_leases):
+    if not has_leases:
+        monkeypatch.setattr("fcntl.F_SETLEASE", -1, raising=False)  # the kernel refuses it, as in a sandbox
+    runs.host = runs.host._replace(is_own=False)
+    runs.shell("seq 400000 > big; echo 7 > small")
+    if not Workspace(runs.host.scratch, runs.store).recording.files:
+        pytest.skip("needs access times")
+    assert runs.output("find -type f | sort") == "./big\n./small\n"
+    assert runs.start("grep -rlx 7; true")().cause == "used big, which was not sent"
 
 
 def test_conflicts_lose_nothing(runs):

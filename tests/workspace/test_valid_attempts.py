@@ -168,7 +168,8 @@ def test_equal_files_do_not_all_delete_themselves(shell):
         ("os.system('echo done | tee -a sha' + 'red')", ["done"] * 6),
         ("os.system(f'[ -s shared ] || echo head >> shared; echo {name} >> shared')", [*"123456", "head"]),
         (
-            "n = int(open('counter').read())\nopen('counter', 'w').write(str(n + 1)); print(n, file=open('shared', 'w'))",
+            "n = int(open('counter').read())\n"
+            "print(n + 1, file=open('counter', 'w'))\nprint(n, file=open('shared', 'w'))",
             ["5"],
         ),
         ("print('base\\nnew', file=open('list', 'w')); shutil.copy('list', 'shared')", ["base", "new"]),
@@ -201,9 +202,7 @@ def test_runs_share_a_database(shell):
 @pytest.mark.parametrize("ending", ["", "; rm in.dat"])
 def test_a_scratch_name_works_in_parallel(shell, ending):
     """Each run records when it starts and ends."""
-    shell(
-        f"{SIX}; printf '#!/bin/sh\\ndate +%%s.%%N; sleep 1; rev in.dat > out.dat; date +%%s.%%N' > solve; chmod +x solve"
-    )
+    shell(f"{SIX}; echo 'date +%s.%N; sleep 1; rev in.dat > out.dat; date +%s.%N' > solve; chmod +x solve")
     done = shell(f"each 'cp {{}} in.dat; ./solve; mv out.dat {{.}}.out{ending}' ::: *.txt")
     assert shell("cat *.out").stdout.split()[::2] == list("123456")
     times = list(map(float, done.stdout.split()))
@@ -243,7 +242,7 @@ def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
     count = 4 if shell.device else 2
     script(
         shell,
-        f"open(name + '.ckpt', 'w').write('x'); os.remove(name); os.mkdir({str(tmp_path)!r} + '/' + name)\ntime.sleep(600)",
+        f"open(name + '.ckpt', 'w').write('x'); os.remove(name); os.mkdir('{tmp_path}/' + name); time.sleep(600)",
     )
     process = shell.start(f"touch $(seq {count}); exec each python3 s.py ::: $(seq {count})")
     wait_for(lambda: len(list(tmp_path.glob("[0-9]"))) == count, "all have begun")

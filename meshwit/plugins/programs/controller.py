@@ -58,4 +58,6 @@ class Programs(Controller):
 def _host(context: Context) -> run_host.RunHost:
     if not (context.own or context.pickles or context.may_run_programs):
         raise PermissionError("this device does not run the programs of other people")
-    return run_host.RunHost(context.device, context.blobs, context.cache, not context.is_remote, context.variables)
+    return run_host.RunHost(
+        context.device, context.blobs, context.cache, not context.is_remote, context.variables, is_own=context.own
+    )
