@@ -24,7 +24,7 @@ from meshwit.programs.run_host import find_missing_locales
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import Content, ContentPacker, EntryKind, PathEntry
 from meshwit.workspace.folder_listing import Audience, FolderListing
-from meshwit.workspace.parent_folders import describe_lineage
+from meshwit.workspace.parent_folders import describe_lineage, list_project_settings
 from meshwit.workspace.paths import shown
 from meshwit.workspace.repeats import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.snapshots import FolderSnapshot, FolderView, NotPortableError
@@ -118,9 +118,10 @@ class CallerFolder:
         return is_inside and FolderListing(self.folder, self.audience).may_send_unasked(names)
 
     def list_withheld(self) -> tuple[list[str], int]:
-        """The private and ignored entries of the folder, and the number of paths that other devices cannot notice."""
+        """The private paths that runs may want, and the number of paths that other devices cannot notice."""
         snapshot = self._snapshot(self.audience)[1]
-        return snapshot.survey.withheld, snapshot.unlisted
+        above = list_project_settings(self.folder) if self.audience is Audience.OTHERS else []
+        return snapshot.survey.withheld + above, snapshot.unlisted
 
     def list_sent(self, command: str, values: Sequence[str], options: CommandOptions) -> tuple[list[str], list[str]]:
         """The files and variables that another device would get, without reading the files."""

@@ -40,6 +40,17 @@ def describe_lineage(folder: Path, audience: Audience) -> Lineage:
     return lineage
 
 
+def list_project_settings(folder: Path) -> list[str]:
+    """The hidden entries of the parents below the user's home, where programs look for a project's settings."""
+    found = []
+    for level, parent in enumerate(list(folder.parents)[:-2], 1):
+        if parent == Path.home():
+            break
+        with contextlib.suppress(OSError):
+            found += sorted("../" * level + name for name in os.listdir(parent) if name.startswith("."))
+    return found
+
+
 class ParentFolders:
     """Creates the parents below `root`, and moves the `copy` there. Raises OSError.
 

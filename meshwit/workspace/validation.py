@@ -141,17 +141,20 @@ def validate(attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> Approval
 def find_unexplained_deletion(attempt: Attempt) -> bytes:
     """A deleted file after which no output is named, so that it may have been moved out of sight; or empty."""
     sources = {change.source for change in attempt.changes.values()}
-    outputs = b"/".join(path for path, change in attempt.changes.items() if change.kind is EntryKind.FILE)
-    stems = {_stem(part) for part in outputs.split(b"/")}
+    stems: set[bytes] = set()
+    for path, change in attempt.changes.items():
+        if change.kind is EntryKind.FILE:  # only its name and its new folders can be named after an input
+            stems.update(_stem(name) for name in (*parents(path), path) if name in attempt.changes)
     for path, change in attempt.changes.items():
         was_file = attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
         is_deleted = change.kind is EntryKind.ABSENT and was_file and path not in sources
-        if is_deleted and not any(_stem(part) in stems for part in path.split(b"/")):
+        if is_deleted and not any(_stem(name) in stems for name in (*parents(path), path)):
             return path
     return b""
 
 
-def _stem(name: bytes) -> bytes:
+def _stem(path: bytes) -> bytes:
+    name = path.rpartition(b"/")[2]
     return name[:1] + name[1:].partition(b".")[0]
 
 

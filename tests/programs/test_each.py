@@ -137,11 +137,11 @@ def test_a_detached_job_is_listed_and_logged(elsewhere, pair):
 
 
 @long
-def test_ctrl_c_keeps_finished_runs_only(elsewhere):
+def test_ctrl_c_kills_runs_and_keeps_their_new_files(elsewhere):
     process = elsewhere.start("exec each 'touch {}; sleep {}' ::: 0 601")
     wait_for(lambda: elsewhere.files().keys() == {"0"} and sleeping("601"), "one has ended, and one runs")
     process.send_signal(signal.SIGINT)
-    assert "interrupted" in elsewhere.finish(process, 130).stderr and set(elsewhere.files()) == {"0"}
+    assert "interrupted" in elsewhere.finish(process, 130).stderr and set(elsewhere.files()) == {"0", "601"}
     wait_for(lambda: not sleeping("601"), "the program is killed")
 
 
@@ -150,7 +150,7 @@ def test_programs_that_fork_hang_or_want_a_terminal(elsewhere):
     lines = "'sleep 602 & touch a' 'trap \"\" TERM; setsid sleep 602 & touch b; sleep 602' 'read x < /dev/tty'"
     errors = elsewhere(f"each --timeout 2 ::: {lines}", 2).stderr
     assert "left running were killed" in errors and "timed out after 2 s" in errors and "/dev/tty" in errors
-    assert set(elsewhere.files()) == {"a"}
+    assert set(elsewhere.files()) == {"a", "b"}
     wait_for(lambda: not sleeping("602"), "all are killed")
 
 

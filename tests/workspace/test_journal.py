@@ -11,10 +11,16 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.programs.served_folder import Describe, ServedFolder
+from meshwit.pycall.worker.folder_mirror import FolderMirror
 from meshwit.workspace import undo
+from meshwit.workspace.copies import Workspace
 from meshwit.workspace.journal import recover
 from tests.mesh.devices import wait_for
 from tests.netlab import command, require_netlab
@@ -153,6 +159,21 @@ def test_a_rename_that_changes_only_case(exfat, tmp_path, line, names):
     assert read_tree(exfat) == dict(zip(names, (b"1\n", b"2\n"), strict=True))
     undo_all()
     assert read_tree(exfat) == {"a.JPG": b"1\n", "b.JPG": b"2\n"}
+
+
+@long
+@pytest.mark.parametrize("names", [("a.JPG", "a.jpg"), ("Dir/a", "dir/a")])
+def test_a_function_renames_a_file_to_another_case(exfat, tmp_path, names):
+    old, new = (Path(name).parts[0] for name in names)
+    (exfat / names[0]).parent.mkdir(exist_ok=True)
+    (exfat / names[0]).write_bytes(b"photo")
+    store = BlobStore(tmp_path / "blobs")
+    served, workspace = ServedFolder(exfat, store, {}), Workspace(tmp_path, store)
+    mirror = FolderMirror(workspace, store, SimpleNamespace(ask=served.answer))
+    mirror.fetch(Describe(named=[old.encode()]))
+    (workspace.folder / old).rename(workspace.folder / new)
+    mirror.finish(commit=True)
+    assert {name: data for name, data in read_tree(exfat).items() if data} == {names[1]: b"photo"}
 
 
 @long

@@ -39,7 +39,9 @@ class JobNotices:
             names, unlisted = self._streams.folder.list_withheld()
             if names:
                 more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
-                self._streams.warn(f"other devices get {', '.join(names[:NAMES_SHOWN])}{more} only with --with PATH")
+                self._streams.warn(
+                    f"other devices do not get {', '.join(names[:NAMES_SHOWN])}{more}; --with PATH adds one"
+                )
             if unlisted:
                 self._streams.warn(
                     f"the folder is large: other devices see {unlisted:,} of its files only if the command or --with "

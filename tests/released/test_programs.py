@@ -1,0 +1,45 @@
+"""`meshwit each` works between today's code and the first release that had it, in both directions."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.netlab import require_netlab
+from tests.programs.hosts import Shell, own_devices
+from tests.released.releases import FOLDER, TODAY, Release, environment
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(scope="module", params=["caller", "worker", "caller's peer"])
+def mixed(request, tmp_path_factory):
+    """A shell on the first of two devices, and which part is of the release."""
+    require_netlab()
+    folder = tmp_path_factory.mktemp("mixed")
+    code = Release(FOLDER / "016adeb").unpack(folder / "code")
+
+    def install(made):
+        made[request.param == "worker"].variables |= environment(code)
+
+    with own_devices(2, folder, prepare=install) as made:
+        if request.param == "caller's peer":  # it was started before the upgrade
+            made[0].variables |= environment(TODAY)
+        yield Shell(folder / "work", made[0]), request.param
+
+
+def test_files_travel_both_ways(mixed):
+    shell, _ = mixed
+    shell("mkdir a; cd a; mkdir out; echo first > log; for n in {1..8}; do seq $n 200000 > $n.txt; done")
+    line = "sleep 0.4; head -1 {} >> log; wc -l < {} > {.}.count; mv {} out/"
+    done = shell(f"cd a; each '{line}' ::: *.txt; sort log | xargs; cat *.count out/*.txt | wc -l")
+    assert done.stdout == f"1 2 3 4 5 6 7 8 first\n{8 + sum(200001 - n for n in range(1, 9))}\n"
+    assert " on d1" in done.stderr and " on d0" in done.stderr
+
+
+def test_inputs_survive_a_move_out_of_the_copy(mixed):
+    shell, old = mixed
+    only_today = "--requires 'not home'" if old == "caller" else ""
+    shell("mkdir -p b/c/d; cd b/c/d; touch {1..6}.txt")
+    move = "to=$(echo __/__/kept | tr _ .); mkdir -p $to; sleep 0.4; mv {} $to"
+    shell(f"cd b/c/d; each {only_today} '{move}' ::: *.txt", 6 if only_today else 0)
+    assert len(list(shell.folder.glob("b/c/d/*.txt" if only_today else "b/kept/*.txt"))) == 6

@@ -1,0 +1,106 @@
+"""The cores: which attempts count, and where the others are repeated."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from meshwit.workspace.entries import ABSENT_ENTRY, CopyFindings, EntryKind, PathEntry
+from meshwit.workspace.repeats import FIRST_COURSE, RepeatPolicy, RunPlace
+from meshwit.workspace.validation import Approval, Attempt, CurrentPath, Discard, DiscardReason, FileAction, validate
+
+OLD, NEWER = (PathEntry(EntryKind.FILE, None, 0o644, size, size) for size in (4, 8))
+WRITE, APPEND = PathEntry(EntryKind.FILE, b"new", 0o644), PathEntry(EntryKind.APPENDED, b"new", 0o644)
+ACCEPTED = Approval({}, set())
+
+
+def judge(change, seen, now, *, is_read=False, **fields):
+    attempt = Attempt({b"f": change}, {b"f": seen}, CopyFindings(read=[b"f"] * is_read), **fields)
+    verdict = validate(attempt, {b"f": CurrentPath(now)})
+    return verdict.reason if isinstance(verdict, Discard) else verdict.actions.get(b"f")
+
+
+@pytest.mark.parametrize(
+    ("change", "seen", "now", "is_read", "expected"),
+    [
+        (WRITE, OLD, OLD, True, FileAction.PUT),
+        (WRITE, OLD, NEWER, True, DiscardReason.CONFLICT),
+        (WRITE, OLD, NEWER, False, FileAction.KEEP_BOTH),
+        (WRITE, ABSENT_ENTRY, NEWER, False, DiscardReason.CONFLICT),
+        (WRITE, PathEntry(EntryKind.OMITTED), OLD, False, DiscardReason.UNSENT),
+        (APPEND, OLD, NEWER, False, FileAction.APPEND),
+        (APPEND, OLD, NEWER, True, DiscardReason.CONFLICT),
+        (APPEND, OLD, ABSENT_ENTRY, False, DiscardReason.CONFLICT),
+        (ABSENT_ENTRY, OLD, OLD, False, FileAction.DELETE),
+        (ABSENT_ENTRY, OLD, NEWER, False, DiscardReason.CONFLICT),
+        (ABSENT_ENTRY, ABSENT_ENTRY, OLD, False, DiscardReason.CONFLICT),
+    ],
+)
+def test_a_change_meets_the_current_file(change, seen, now, is_read, expected):
+    assert judge(change, seen, now, is_read=is_read) is expected
+
+
+def test_a_deletion_needs_an_output_of_a_similar_name():
+    def check(output):
+        attempt = Attempt({b"in/a.wav": ABSENT_ENTRY, output: WRITE}, {b"in/a.wav": OLD}, checks_deletions=True)
+        current = dict.fromkeys(attempt.paths, CurrentPath()) | {b"in/a.wav": CurrentPath(OLD)}
+        return validate(attempt, current | {b"in": CurrentPath(PathEntry(EntryKind.FOLDER))})
+
+    assert isinstance(check(b"out/a.flac"), Approval) and isinstance(check(b"in.tar"), Approval)
+    assert check(b"report").reason is check(b"in/report").reason is DiscardReason.DELETION
+
+
+PATHS = st.sampled_from([b"a", b"A", b"d", b"d/a", b".h", b".h/a"])
+ENTRIES = st.builds(
+    PathEntry,
+    kind=st.sampled_from(EntryKind),
+    content=st.sampled_from([None, b"", b"x"]),
+    size=st.integers(0, 1),
+    modified_ns=st.integers(0, 1),
+    is_file=st.booleans(),
+    source=st.just(b"") | PATHS,
+    age_ns=st.just(0),
+)
+
+
+@given(st.dictionaries(PATHS, ENTRIES), st.dictionaries(PATHS, ENTRIES), st.dictionaries(PATHS, ENTRIES), st.booleans())
+def test_no_reply_makes_the_core_raise_or_removes_an_unseen_file(changes, seen, now, is_finished):
+    attempt = Attempt(changes, seen, CopyFindings(read=list(now)), is_finished=is_finished)
+    verdict = validate(attempt, {path: CurrentPath(now.get(path, ABSENT_ENTRY)) for path in attempt.paths})
+    for path, action in verdict.actions.items() if isinstance(verdict, Approval) else ():
+        removed = [path] * (action in (FileAction.PUT, FileAction.MOVE, FileAction.DELETE))
+        for gone in removed + [changes[path].source] * (action is FileAction.MOVE):
+            if now.get(gone, ABSENT_ENTRY).kind is EntryKind.FILE:
+                assert (seen[gone].size, seen[gone].modified_ns) == (now[gone].size, now[gone].modified_ns)
+
+
+@given(st.lists(st.tuples(st.sampled_from(DiscardReason), st.booleans()), min_size=20, max_size=20), st.booleans())
+def test_every_run_ends(discards, has_home):
+    policy, course = RepeatPolicy(lambda paths: True), FIRST_COURSE
+    policy.has_home = has_home
+    for number, (reason, is_home) in enumerate(discards):
+        attempt = Attempt({}, {}, is_home=has_home and (is_home or course.place > RunPlace.ANYWHERE))
+        if (course := policy.plan_repeat(course, Discard(reason, "", [b"%d" % number]), attempt, "other")) is None:
+            return
+    raise AssertionError("it was repeated 20 times")
+
+
+def test_a_failure_counts_once_this_device_has_had_it():
+    policy = RepeatPolicy(lambda paths: True)
+    policy.accept(FIRST_COURSE, Attempt({}, {}), ACCEPTED, "other", "no match")
+    assert policy.must_check("no match")
+    policy.accept(FIRST_COURSE, Attempt({}, {}, is_home=True), ACCEPTED, "home", "no match")
+    assert not policy.must_check("no match") and policy.must_check("no module")
+
+
+@pytest.mark.parametrize(("successes", "tolerated"), [(0, 0), (1, 2)])
+def test_a_device_that_fails_alone_is_left_out(successes, tolerated):
+    policy = RepeatPolicy(lambda paths: True)
+    for _ in range(successes):
+        policy.accept(FIRST_COURSE, Attempt({}, {}), ACCEPTED, "other", None)
+    for _ in range(tolerated + 1):
+        assert not policy.left_out
+        course = policy.plan_repeat(FIRST_COURSE, Discard(DiscardReason.FAILURE, ""), Attempt({}, {}), "other")
+        policy.accept(course, Attempt({}, {}, is_home=True), ACCEPTED, "home", None)
+    assert list(policy.left_out) == ["other"] and policy.start.place is RunPlace.ANYWHERE
