@@ -81,6 +81,8 @@ def ray(device):
         "--head --block --num-cpus 2 --include-dashboard false --disable-usage-stats --object-store-memory 80000000"
     )
     os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=os.urandom(32).hex())  # also for its clients
+    options += " --num-gpus 2"
+    device.variables |= {"CUDA_VISIBLE_DEVICES": "0,1", "RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "0"}
     device.variables["RAY_TMPDIR"] = "/tmp"  # its sockets need short paths
     command = Path(sys.executable).with_name("ray"), "start", "--node-ip-address", device.host.address
     _start(device, *command, *options.split())

@@ -114,8 +114,19 @@ def test_a_task_finds_the_cache_of_its_account(cluster):
     _, home, node, shell, add = cluster
     home.tell(*add, patience_s=200)
     assert (
-        shell("each --requires cluster 'echo ${XDG_CACHE_HOME:-~/.cache} #' ::: 1").stdout == f"{node.folder}/.cache\n"
+        shell("unset XDG_CACHE_HOME; each --requires cluster 'echo ${XDG_CACHE_HOME:-~/.cache} #' ::: 1").stdout
+        == f"{node.folder}/.cache\n"
     )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["ray"], indirect=True)
+@pytest.mark.parametrize("gpus", [0, 1])
+def test_a_peer_on_ray_offers_only_the_gpus_that_it_reserves(cluster, gpus):
+    _, home, _, _, add = cluster
+    home.tell(*add, "--gpus", str(gpus), patience_s=200)
+    (peer,) = (peer for name, peer in home.peers().items() if name != "d0")
+    assert peer["capabilities"].get("resource.gpu", 0) == gpus
 
 
 @pytest.mark.long

@@ -16,11 +16,14 @@ import threading
 import warnings
 from collections.abc import Callable, Iterator
 from functools import reduce
+from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
 from meshwit.moved_modules import released_name
 from meshwit.pycall.pickling.by_value import dumps_by_value
+from meshwit.pycall.pickling.function_globals import main_subclasses
+from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.worker import program_settings, task_logging
 from meshwit.pycall.worker.task_logging import logs_elsewhere, named_loggers
 
@@ -85,6 +88,41 @@ def _of_command(_: ModuleType) -> Iterator[Setting]:
     """The arguments with which the program was started, and the `display` of a notebook, which prints in tasks."""
     yield Setting("argv", list(sys.argv), [], _SET, (sys, "argv"))
     yield Setting("display", print if hasattr(builtins, "display") else None, None, _SET, (builtins, "display"))
+
+
+def _of_main(_: ModuleType) -> Iterator[Setting]:
+    """Subclasses in the main file, if the program's modules list them. Functions of that file bring their own."""
+    classes = [kind for kind in main_subclasses() if any(_own_source(base.__module__) for base in kind.__mro__)]
+    if classes and any(_lists_subclasses(file) for file in map(_own_source, sys.modules.copy()) if file):
+        yield Setting("subclasses", list(filter(_is_copyable, classes)), [], _SET, (sys, "meshwit_subclasses"))
+
+
+def _own_source(name: str) -> str:
+    module = sys.modules.get(name)
+    package = name.partition(".")[0]
+    is_other = package in ("__main__", "__mp_main__", "meshwit") or package in sys.stdlib_module_names
+    return "" if is_other or is_installed_module(module) else str(getattr(module, "__file__", None) or "")
+
+
+def _lists_subclasses(file: str) -> bool:
+    try:
+        return file.endswith(".py") and b"__subclasses__" in Path(file).read_bytes()
+    except OSError:
+        return False
+
+
+def _is_copyable(kind: type) -> bool:
+    try:
+        dumps_by_value(kind)
+    except Exception:  # pickle can raise anything
+        return False
+    return True
+
+
+def _main_marker() -> tuple[int, int]:
+    """Changes with each new name, and with each cell of a notebook."""
+    names = vars(sys.modules["__main__"])
+    return len(names), len(cells) if isinstance(cells := names.get("_ih"), list) else 0
 
 
 def _rules(context: decimal.Context) -> tuple[Any, ...]:
@@ -202,6 +240,7 @@ def _of_matplotlib(matplotlib: ModuleType) -> Iterator[Setting]:
 _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Callable[[], Any]]]] = {
     "sys": (_of_sys, lambda: (sys.getrecursionlimit(), sys.get_int_max_str_digits())),
     "builtins": (_of_command, lambda: sys.argv),
+    "__main__": (_of_main, _main_marker),
     "decimal": (_of_decimal, lambda: _rules(decimal.getcontext())),
     "logging": (_of_logging, lambda: (_root_log(), _log_levels())),
     "warnings": (_of_warnings, lambda: warnings.filters),
