@@ -189,7 +189,7 @@ class Stream(abc.ABC):
         elif count < 0:
             self._want()
 
-    def report(self, *, total: int = 0, failed: int = 0, note: str = "") -> None:  # noqa: B027 - only a peer lists jobs
+    def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0) -> None:  # noqa: B027 - only a peer lists jobs
         """Update the job's progress or log; see `StreamReport`."""
 
     def begin_after(self, former: Stream) -> None:

@@ -225,7 +225,15 @@ class FolderJournal:
                     if unfinished.is_undo:
                         file.rename(os.fsdecode(self.name_kept_file()))
                 file.unlink(missing_ok=True)
+        if found is None or found[1] is not Phase.DONE:
+            self.remove_empty_folders()
         return notes
+
+    def remove_empty_folders(self) -> None:
+        """Leave no trace in the job's folder if nothing is kept there."""
+        for folder in (self.kept, self.kept.parent) if self.kept.parent.name == KEPT_FOLDER else ():
+            with contextlib.suppress(OSError):
+                folder.rmdir()
 
     def _set_phase(self, offset: int, phase: Phase) -> None:
         with self._file.open("r+b", 0) as file:

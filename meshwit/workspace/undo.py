@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from meshwit.workspace.folder_listing import KEPT_FOLDER
 from meshwit.workspace.journal import FolderJournal, Phase, undo_folder
 from meshwit.workspace.paths import remove_tree, shown
 from meshwit.workspace.transactions import Transaction
@@ -92,9 +91,7 @@ def forget_job(journal: FolderJournal) -> None:
     with journal.locked():
         remove_tree(journal.kept)
         remove_tree(journal.path)
-    if journal.kept.parent.name == KEPT_FOLDER:
-        with contextlib.suppress(OSError):
-            journal.kept.parent.rmdir()
+        journal.remove_empty_folders()
 
 
 def prune(*, only_if_due: bool = False) -> None:

@@ -142,6 +142,7 @@ class RunStreams:
             futures, deadline = [], time.monotonic() + LEFTOVERS_S
             for devices in [f"peer == {name!r}" for name in self._name_members()] if self.peer else [""]:
                 stack.callback((stream := self._open(devices, Placement())).cancel)
+                stream.report(uncounted=1)
                 futures.append(stream.submit(request))
                 stream.close()
             for future in futures:

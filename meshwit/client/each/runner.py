@@ -23,6 +23,7 @@ from meshwit.client.each.halting import Halting
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.job_notices import JobNotices
 from meshwit.client.each.run_streams import RunStreams
+from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.control.api import PeerError
@@ -92,6 +93,7 @@ class _Try(NamedTuple):
     number: int = 1
     command: str = ""
     prepared: PreparedRun | None = None
+    stream: Stream | None = None
     discarded: tuple[_Try, Future[Any]] | None = None
 
     def ended(self, reply: RunReply, warnings: Sequence[ActivityWarning] = ()) -> EndedRun:
@@ -221,10 +223,11 @@ class Runner:
             with self._room:
                 if self._is_stopping:
                     return
-                one = self._open[one.order] = one._replace(prepared=prepared)
                 self._sizes[one.order] = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
                 at_home = prepared.in_place or (one.course.place > RunPlace.ANYWHERE and self._policy.has_home)
-                future = self._streams.stream(at_home=at_home).submit(prepared.packed)
+                stream = self._streams.stream(at_home=at_home)
+                one = self._open[one.order] = one._replace(prepared=prepared, stream=stream)
+                future = stream.submit(prepared.packed)
         except Exception as reason:
             future = Future()
             future.set_exception(reason)
@@ -259,7 +262,7 @@ class Runner:
         outcome: SettledRun | RunCourse
         if isinstance(error := self._find_error(future), StreamEndedError) and one.discarded:
             self._policy.has_home = self._folder.is_unrestricted = False
-            self._settle(*one.discarded, on_end)
+            self._settle(one.discarded[0]._replace(stream=None), one.discarded[1], on_end)
             return
         if error is not None:
             why = f"it {one.prepared.why_in_place}, but " if one.prepared and one.prepared.why_in_place else ""
@@ -270,6 +273,8 @@ class Runner:
             outcome = self._settlement.settle(one.prepared, future.result(), str(one.run.number), record)
         self._streams.leave_out(self._policy.left_out)
         self.notices.announce_start(self._policy.start)
+        if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):
+            one.stream.report(uncounted=1)
         if isinstance(outcome, RunCourse):
             self._main.report(note=f"run {one.run.number} {outcome.cause}; it is repeated")
             discarded = (one._replace(discarded=None), future) if self._policy.has_home else None

@@ -81,12 +81,13 @@ class RemoteStream(Stream):
         for work in (self._write, self._read):
             threading.Thread(target=work, name="meshwit stream", daemon=True).start()
 
-    def report(self, *, total: int = 0, failed: int = 0, note: str = "") -> None:
-        """Send this with the next items."""
+    def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0) -> None:
+        """Send this with the next items. `uncounted` adds to the earlier number."""
         new = [note[:1000].encode(errors="backslashreplace").decode()] if note else []
         with self._lock:
             last = self._report
-            self._report = StreamReport(total or last.total, failed or last.failed, (*last.notes[-NOTES_MAX:], *new))
+            notes = (*last.notes[-NOTES_MAX:], *new)
+            self._report = StreamReport(total or last.total, failed or last.failed, notes, last.uncounted + uncounted)
         self._signal.set()
 
     def _wake(self) -> None:
@@ -147,7 +148,7 @@ class RemoteStream(Stream):
             self._bytes_out += item_bytes * len(entries)
             direct, self.direct = self.direct, 0
             if report := (None if self._report is self._reported else self._report):
-                self._report = self._reported = StreamReport(report.total, report.failed)
+                self._report = self._reported = StreamReport(report.total, report.failed, (), report.uncounted)
         self._connection.send(encode(Items(first, header, buffers, direct, report)))
 
     # --- the thread that reads -----------------------------------------------------------------------------------

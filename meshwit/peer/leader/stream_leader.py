@@ -115,7 +115,7 @@ class StreamLeader(Leader):
         self.direct = 0
         """Number of calls that tasks served directly, bypassing this leader."""
         self._closed = False
-        self._expected = self._failed = 0
+        self._expected = self._failed = self._uncounted = 0
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
 
@@ -166,7 +166,7 @@ class StreamLeader(Leader):
     def reported(self, report: StreamReport, now: float) -> list[Effect]:
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
-            self._expected, self._failed = report.total, report.failed
+            self._expected, self._failed, self._uncounted = report.total, report.failed, max(0, report.uncounted)
             for note in report.notes:
                 self._notify(events.Traced(at=now - self._started, text=note, line=0))
             self._report_soon(now)
@@ -375,8 +375,9 @@ class StreamLeader(Leader):
         self._report_due = None
         done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
-        total = event.total if self._closed else max(event.total, self._expected)
-        event = msgspec.structs.replace(event, total=total, failed=max(event.failed, self._failed))
+        done, total = max(0, event.done - self._uncounted), max(0, event.total - self._uncounted)
+        total = total if self._closed else max(total, self._expected)
+        event = msgspec.structs.replace(event, done=done, total=total, failed=max(event.failed, self._failed))
         if self.direct:
             tasks = max(1, sum(done_by.values()))  # with several workers, their shares are estimates
             peers = {name: count + round(self.direct * count / tasks) for name, count in done_by.items()}

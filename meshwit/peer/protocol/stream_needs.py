@@ -33,8 +33,10 @@ class StreamReport(msgspec.Struct, frozen=True):
         total: the number of items that it expects to send.
         failed: the number of items whose result it counts as a failure.
         notes: new lines for the log.
+        uncounted: the number of results that are no progress, such as attempts that are repeated.
     """
 
     total: int = 0
     failed: int = 0
     notes: tuple[str, ...] = ()
+    uncounted: int = 0
