@@ -18,6 +18,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.result_files import write_blob
 from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.blender.frame_paths import FrameOrigin, RenderedFrames
 
@@ -105,10 +106,11 @@ class FrameSaver:
 @contextlib.contextmanager
 def _one_at_a_time() -> Iterator[None]:
     """Keep this device's other renders from saving between a look at the record and a write."""
-    (home := home_folder()).mkdir(mode=0o700, parents=True, exist_ok=True)
-    until = time.monotonic() + LOCK_PATIENCE_S
-    while (lock := FileLock.take(home / LOCK_FILE)) is None and time.monotonic() < until:
-        time.sleep(0.02)
+    lock, until = None, time.monotonic() + LOCK_PATIENCE_S
+    with contextlib.suppress(OSError, TrustError):  # rendering without a peer needs no writable home
+        (home := home_folder()).mkdir(mode=0o700, parents=True, exist_ok=True)
+        while (lock := FileLock.take(home / LOCK_FILE)) is None and time.monotonic() < until:
+            time.sleep(0.02)
     try:
         yield
     finally:
