@@ -12,7 +12,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
 
@@ -100,8 +100,7 @@ async def running_parts(
     """
     if options.map_port and not is_installed(port_mapping.LIBRARY):
         raise UpError("--map-port needs a package that is not installed", install_command("router"))
-    with suppress(OSError):  # the next job in that folder reports it
-        await asyncio.to_thread(recover_folders)
+    await asyncio.to_thread(recover_folders)
     saved = load_state(profile.folder)
     options = saved.completed(options)
     chosen = msgspec.structs.replace(

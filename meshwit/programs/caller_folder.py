@@ -66,6 +66,7 @@ class PreparedRun(NamedTuple):
     seen: Mapping[bytes, PathEntry]
     course: RunCourse
     values: Sequence[str]
+    audience: Audience
     is_pinned: bool
     in_place: bool
     why_in_place: str
@@ -190,6 +191,7 @@ class CallerFolder:
             seen=view.entries,
             course=course,
             values=values,
+            audience=audience,
             is_pinned=is_pinned,
             in_place=in_place,
             why_in_place=why,

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import re
+import stat
 from collections import ChainMap
 from collections.abc import Callable, Hashable, Sequence
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -24,7 +26,8 @@ from meshwit.workspace.entries import (
     content_size,
     open_content,
 )
-from meshwit.workspace.paths import below, shown, status_of
+from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.paths import below, parents, shown, status_of
 from meshwit.workspace.repeats import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.validation import (
     Attempt,
@@ -88,18 +91,19 @@ class Settlement:
         except OSError as reason:
             outcome = f"{NOT_APPLIED}: {reason.strerror or reason}"
         if isinstance(outcome, str):
-            record(reply := reply.failed(outcome)).write()
+            record(reply := reply.failed(f"{reply.error}; {outcome}" if reply.error else outcome)).write()
             return SettledRun(reply, is_applied=False)
         return outcome
 
     def keep_leftovers(self, packed: Any) -> int:
-        """Add the new files of interrupted runs to the folder. Returns their number. Raises OSError and ValueError."""
-        changes = {
-            path: change
-            for path, change in unpack(packed, RunReply).changes.items()
-            if change.kind is EntryKind.FILE and status_of(below(self._folder.folder, path)) is None
-        }
-        outcome = self.destination.apply(Attempt(changes, {}, is_finished=False), "interrupted")
+        """Add the new files of interrupted runs, from one of the owner's devices. Returns their number.
+
+        Raises:
+            OSError, ValueError: none was added.
+        """
+        folder, files = self._folder.folder, unpack(packed, RunReply).changes
+        changes = {path: file for path, file in files.items() if file.kind is EntryKind.FILE and _is_free(folder, path)}
+        outcome = self.destination.apply(Attempt(changes, {}, is_home=True, is_finished=False), "interrupted")
         return len(outcome.approval.actions) if isinstance(outcome, AppliedAttempt) else 0
 
     def _settle(
@@ -149,10 +153,11 @@ class Settlement:
             findings=findings,
             missed=reply.missed,
             is_home=is_home,
+            is_trusted=is_home or run.audience is not Audience.OTHERS,
             is_finished=not (reply.timed_out or reply.signal),
             checks_deletions=not is_home and policy.has_home,
             append_only=run.append_only,
-            appended=policy.files_with(FileUse.APPEND),
+            appended=policy.files_with(FileUse.APPEND) if policy.allows_repeats else None,
             overwritten=run.overwritten | policy.files_with(FileUse.OVERWRITE),
             earlier=run.course.contested,
             replaceable=run.course.replaceable,
@@ -188,3 +193,9 @@ class Settlement:
         if reply.left_processes:
             warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
         return warnings
+
+
+def _is_free(folder: Path, path: bytes) -> bool:
+    """Whether a file can be created without replacing anything or following a link."""
+    above = (status_of(below(folder, parent)) for parent in parents(path))
+    return status_of(below(folder, path)) is None and all(not found or stat.S_ISDIR(found.st_mode) for found in above)

@@ -26,7 +26,10 @@ T = TypeVar("T")
 _OF_THE_SYSTEM: Final = ("/tmp", "/var/tmp", "/dev", "/proc", "/sys", "/run/user", "/run/lock", "/var/cache")
 _PLACE_VARIABLE: Final = re.compile(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
 _DENIED_PATH: Final = re.compile(rb"(?m)^(?=.*Permission denied).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)")
-_NEEDS_PRIVILEGES: Final = re.compile(rb"(?i)\bmount|namespace|setuid|new.privileges|snap-confine|uid.?map")
+_NEEDS_PRIVILEGES: Final = re.compile(
+    rb"(?im)no.new.privileges|snap-confine|^mount: |"
+    rb"^(?=.*(operation not permitted|failed)).*\b(mount|unshare|namespace|setuid|uid.?map|propagation)\b"
+)
 
 
 class WriteFence:
@@ -58,7 +61,7 @@ class WriteFence:
     def open_if_needed(self, job: str, stderr: bytes) -> bool:
         """After a failure: drop the fence for a job whose program needs to mount or to gain privileges, as containers
         do, since Landlock forbids both. Returns whether that was the case."""
-        if _NEEDS_PRIVILEGES.search(stderr):
+        if _NEEDS_PRIVILEGES.search(stderr) and not find_denied_path(stderr):
             self._open_for = job
         return self._open_for == job
 

@@ -7,15 +7,18 @@ wait, but fails. On other systems no lease is granted.
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import struct
 import sys
 import time
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, TypeVar
 
 from meshwit.lazy import lazy_module
 
 _fcntl, _resource = lazy_module("fcntl"), lazy_module("resource")
+T = TypeVar("T")
 _F_SETOWN_EX: Final = 15
 _F_OWNER_TID: Final = 0
 _SPARE_DESCRIPTORS: Final = 512
@@ -48,9 +51,15 @@ def take_lease(descriptor: int, thread: int) -> bool:
     return True
 
 
-def is_broken(descriptor: int) -> bool:
-    """Whether a process has tried to open a leased file."""
-    return bool(_fcntl.fcntl(descriptor, _fcntl.F_GETLEASE) != _fcntl.F_WRLCK)
+def select_broken(descriptors: Mapping[T, int]) -> list[T]:
+    """The keys of the leased files that a process has tried to open."""
+    fcntl, command, intact = _fcntl.fcntl, _fcntl.F_GETLEASE, _fcntl.F_WRLCK
+    return [key for key, descriptor in descriptors.items() if fcntl(descriptor, command) != intact]
+
+
+def find_path(descriptor: int) -> str:
+    """Where a leased file is now. Raises OSError."""
+    return os.readlink(f"/proc/self/fd/{descriptor}")
 
 
 def is_awaited(descriptor: int) -> bool:

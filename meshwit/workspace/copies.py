@@ -22,7 +22,7 @@ import msgspec
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
-from meshwit.workspace.copy_changes import ChangeFinder, CopyChanges, LaidOut, stamp_of
+from meshwit.workspace.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
 from meshwit.workspace.leftovers import has_recent_attempt
 from meshwit.workspace.parent_folders import Lineage, ParentFolders
@@ -43,6 +43,8 @@ EAGER_BYTES: Final = 32_000_000
 """On the caller's device, unnamed files up to this total are copied at once, as some programs cannot wait for one."""
 COPIED_BYTES_MAX: Final = 10**9
 """Of unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
+DIGESTED_BYTES_MAX: Final = 16_000_000
+"""A larger file is compared with its original, since another version hardly shares so long a start by chance."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -69,12 +71,12 @@ class Workspace:
         self._source: Path | None = None
         self._parents: ParentFolders | None = None
         self._lineage: Lineage | None = None
-        self._placeholders = Placeholders(self._fill)
+        self._placeholders = Placeholders(self._fill, self.private)
         self._has_leases = self._is_watching = False
         self._watched: set[bytes] = set()
         self._held: dict[bytes, int] = {}
         self._guards = self._copied_bytes = 0
-        self._began_ns = time.time_ns()
+        self._created_ns = self._began_ns = time.time_ns()
 
     @cached_property
     def recording(self) -> AccessRecording:
@@ -189,7 +191,12 @@ class Workspace:
             OSError, ValueError: the changes cannot be returned. The workspace is then unusable.
         """
         finder = ChangeFinder(
-            self.folder, self.private, self._placed, self._original, self._placeholders, self._began_ns
+            self.folder,
+            self.private,
+            self._placed,
+            self._original,
+            self._placeholders,
+            (self._created_ns, self._began_ns),
         )
         if self._is_watching:
             finder.watch(self.recording, self._watched, os.fsencode(self.root), real_root, is_home=bool(self._source))
@@ -245,7 +252,7 @@ class Workspace:
                         raise
 
     def _place(self, path: bytes, wanted: PathEntry) -> None:
-        file, entry, is_guard = below(self.folder, path), wanted, False
+        file, entry, is_guard, digest = below(self.folder, path), wanted, False, b""
         if wanted.kind is EntryKind.FOLDER:
             file.mkdir()
             file.chmod(wanted.mode | 0o700)
@@ -259,7 +266,7 @@ class Workspace:
             _set_attributes(file, wanted)
         elif not self._make_placeholder(path, file, wanted):
             try:
-                entry = self._copy_original(path, file, is_named=not wanted.is_file)
+                entry, digest = self._copy_original(path, file, is_named=not wanted.is_file)
             except (FileNotFoundError, NotADirectoryError):
                 return
             except (PermissionError, IsADirectoryError):
@@ -274,7 +281,7 @@ class Workspace:
         ownership = (
             read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
         )
-        self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard)
+        self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard, digest)
 
     def _make_placeholder(self, path: bytes, file: Path, entry: PathEntry) -> bool:
         if entry.is_file and self._has_leases:
@@ -291,22 +298,25 @@ class Workspace:
         _set_attributes(file, entry)
         return True
 
-    def _copy_original(self, path: bytes, file: Path, *, is_named: bool) -> PathEntry:
-        """Copy a file of this device as it is now, which may be newer than its listing."""
+    def _copy_original(self, path: bytes, file: Path, *, is_named: bool) -> tuple[PathEntry, bytes]:
+        """Copy a file of this device as it is now, which may be newer than its listing. Also returns its digest."""
         if self._source is None:
             raise ValueError(f"{shown(path)} has no content")
         with (source := below(self._source, path)).open("rb") as original:
             status = os.fstat(original.fileno())
-            if not (status.st_size > _CHUNK_BYTES and clone_file(original.fileno(), file)):
+            digest = b""
+            if status.st_size > _CHUNK_BYTES and clone_file(original.fileno(), file):
+                digest = digest_of(file.read_bytes()) if status.st_size <= DIGESTED_BYTES_MAX else b""
+            else:
                 self._copied_bytes += 0 if is_named else status.st_size
                 if self._copied_bytes > COPIED_BYTES_MAX:
                     raise NotPortableError("works in a folder that is too large to copy")
                 with file.open("xb") as copy:
-                    _copy_bytes(original, copy, status.st_size, float("inf"))
+                    digest = _copy_bytes(original, copy, status.st_size, float("inf")) or b""
         copy_ownership(source, file)
         entry = PathEntry(EntryKind.FILE, None, status.st_mode & 0o777, status.st_size, status.st_mtime_ns)
         _set_attributes(file, entry)
-        return entry
+        return entry, digest
 
     def _fill(self, path: bytes, descriptor: int, deadline: float) -> bool:
         laid = self._placed[path]
@@ -317,14 +327,14 @@ class Workspace:
                 status, before = os.fstat(original.fileno()), os.fstat(descriptor)
                 if (status.st_size, status.st_mtime_ns) != (laid.entry.size, laid.entry.modified_ns):
                     return False
-                if not _copy_bytes(original, copy, status.st_size, deadline):
+                if (digest := _copy_bytes(original, copy, status.st_size, deadline)) is None:
                     return False
             os.utime(descriptor, ns=(OLD_ACCESS_NS, before.st_mtime_ns))
         except OSError:
             return False
         entry = PathEntry(EntryKind.FILE, None, laid.entry.mode, laid.entry.size, laid.entry.modified_ns)
         stamp = stamp_of(os.fstat(descriptor)) if stamp_of(before) == laid.stamp else laid.stamp
-        self._placed[path] = laid._replace(entry=entry, stamp=stamp)
+        self._placed[path] = laid._replace(entry=entry, stamp=stamp, digest=digest)
         return True
 
     def _original(self, path: bytes, entry: PathEntry) -> BinaryIO:
@@ -377,10 +387,14 @@ def _set_attributes(file: Path, entry: PathEntry) -> None:
     file.chmod(entry.mode | 0o400)
 
 
-def _copy_bytes(original: BinaryIO, copy: BinaryIO, size: int, deadline: float) -> bool:
+def _copy_bytes(original: BinaryIO, copy: BinaryIO, size: int, deadline: float) -> bytes | None:
+    """Returns the digest, if the size allows one; None if the copy is incomplete."""
+    if size <= DIGESTED_BYTES_MAX:
+        copy.write(data := original.read(size))
+        return digest_of(data) if len(data) == size else None
     while size > 0 and time.monotonic() < deadline and (chunk := original.read(min(size, _CHUNK_BYTES))):
         size -= copy.write(chunk)
-    return size <= 0
+    return b"" if size <= 0 else None
 
 
 class KeptWorkspace:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import mmap
 import os
 import shutil
@@ -30,7 +31,10 @@ _UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
 
 
 class LaidOut(NamedTuple):
-    """One path of a copy: what was `wanted`, and the `entry` that it really has."""
+    """One path of a copy: what was `wanted`, and the `entry` that it really has.
+
+    `digest` identifies the content of a file whose original may change meanwhile.
+    """
 
     wanted: PathEntry
     entry: PathEntry
@@ -38,6 +42,7 @@ class LaidOut(NamedTuple):
     inode: int
     ownership: tuple[object, ...]
     is_guard: bool
+    digest: bytes = b""
 
 
 class CopyChanges(NamedTuple):
@@ -46,6 +51,11 @@ class CopyChanges(NamedTuple):
     changes: Entries
     missed: list[bytes]
     findings: CopyFindings
+
+
+def digest_of(data: bytes) -> bytes:
+    """See `LaidOut`."""
+    return hashlib.sha1(data, usedforsecurity=False).digest()
 
 
 def stamp_of(status: os.stat_result) -> tuple[int, ...]:
@@ -75,6 +85,9 @@ def replace_root(file: Path, root: bytes, real_root: bytes | None) -> bool:
 class ChangeFinder:
     """Examines a copy once.
 
+    Args:
+        times_ns: when the copy was created, and when the run began.
+
     Attributes:
         touched: the paths that must be laid out again.
     """
@@ -86,7 +99,7 @@ class ChangeFinder:
         placed: dict[bytes, LaidOut],
         open_original: Callable[[bytes, PathEntry], BinaryIO],
         placeholders: Placeholders,
-        began_ns: int,
+        times_ns: tuple[int, int],
     ) -> None:
         self.touched: list[bytes] = []
         self._folder, self._private, self._placed = folder, private, placed
@@ -100,7 +113,7 @@ class ChangeFinder:
         self._read: list[bytes] = []
         self._read_back: list[bytes] = []
         self._with_root: list[bytes] = []
-        self._began_ns, self._now_ns = began_ns, time.time_ns()
+        (self._created_ns, self._began_ns), self._now_ns = times_ns, time.time_ns()
 
     def watch(
         self,
@@ -139,19 +152,32 @@ class ChangeFinder:
         top = self._folder.stat()
         self._found = dict(self._walk())
         for path, status in ((b".", top), *self._found.items()):
-            if path in self._watched and stat.S_ISDIR(status.st_mode) and status.st_atime_ns > _UNREAD_NS:
-                self._missed += [path] if self._recording and self._recording.folders else []
+            if path in self._watched and status.st_atime_ns > _UNREAD_NS and self._recording:
+                is_recorded = self._recording.folders if stat.S_ISDIR(status.st_mode) else self._recording.files
+                self._missed += [path] if is_recorded and not self._is_replaced(path, status) else []
             if path == b".":
                 continue
             laid = self._placed.get(path)
             is_read_decoy = laid and laid.entry.is_file and status.st_atime_ns > _UNREAD_NS
-            if laid is None or laid.stamp != stamp_of(status) or is_read_decoy:
+            if (
+                laid is None
+                or laid.stamp != stamp_of(status)
+                or is_read_decoy
+                or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(status))
+            ):
                 self.touched.append(path)
             elif self._recording and status.st_atime_ns > _UNREAD_NS and laid.entry.kind is EntryKind.FILE:
                 self._read.append(path)
                 reset_access_time(file := self._file(path), status)
                 self._placed[path] = laid._replace(stamp=stamp_of(file.lstat()))
         self.touched += self._placed.keys() - self._found.keys()
+
+    def _is_replaced(self, path: bytes, status: os.stat_result) -> bool:
+        return path != b"." and (path not in self._placed or self._placed[path].inode != status.st_ino)
+
+    def _has_set_time(self, status: os.stat_result) -> bool:
+        """Whether the run has dated a folder, which otherwise has the time of its last change in this copy."""
+        return not self._created_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= self._now_ns + _CLOCK_SLACK_NS
 
     def _walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
         folder, waiting, cache = os.fsencode(self._folder), [b""], os.fsencode(CACHE_FOLDER)
@@ -192,6 +218,8 @@ class ChangeFinder:
         for path, status in regular.items():
             if status.st_nlink > 1 and self._recording:
                 self._special = f"made a hard link to {shown(path)}"
+                if (source := by_inode.get(status.st_ino, b"")) in self._placeholders:  # the link may be outside
+                    self._placeholders.complete(source)
         present = Counter(status.st_ino for status in regular.values())
         for path, laid in files.items():
             if present[laid.inode]:
@@ -224,7 +252,7 @@ class ChangeFinder:
         if self._recording:
             self._check_ownership(path, status, earlier)
         if stat.S_ISDIR(status.st_mode):
-            return PathEntry(EntryKind.FOLDER, mode=mode)
+            return PathEntry(EntryKind.FOLDER, mode=mode, modified_ns=status.st_mtime_ns * self._has_set_time(status))
         known = earlier or before
         if known and known.stamp[0] == status.st_mode:
             mode = known.entry.mode  # this system may have fewer permissions than the caller's
@@ -268,11 +296,16 @@ class ChangeFinder:
             return False
         if earlier.entry.kind is EntryKind.OMITTED:  # its lease was never broken, and keeps its inode from being reused
             return status.st_ino == earlier.inode
-        try:
-            with self._file(path).open("rb") as new, self._open_original(source, earlier.entry) as old:
-                return have_same_start(new, old, status.st_size)
-        except (FileNotFoundError, PermissionError):
-            return False
+        return self._starts_with_original(path, source)
+
+    def _starts_with_original(self, path: bytes, source: bytes) -> bool:
+        laid = self._placed[source]
+        with contextlib.suppress(FileNotFoundError, PermissionError), self._file(path).open("rb") as new:
+            if laid.digest:
+                return digest_of(new.read(laid.stamp[1])) == laid.digest
+            with self._open_original(source, laid.entry) as old:
+                return have_same_start(new, old, laid.stamp[1])
+        return False
 
     def _describe_addition(
         self, path: bytes, before: LaidOut, packer: ContentPacker, appends: bool, rewrites: bool
@@ -280,13 +313,9 @@ class ChangeFinder:
         size = before.stamp[1]
         if self._found[path].st_size <= size or (rewrites and not appends) or not (size or appends):
             return None
-        with (
-            contextlib.suppress(FileNotFoundError),
-            self._file(path).open("rb") as new,
-            self._open_original(path, before.entry) as old,
-        ):
-            if not have_same_start(new, old, size):
-                return None
+        if not self._starts_with_original(path, path):
+            return None
+        with self._file(path).open("rb") as new:
             new.seek(max(0, size - 1))
             if new.read(min(1, size)) == b"\n" or appends or self._recording:
                 with (rest := self._private / "appended").open("wb") as copy:

@@ -45,6 +45,7 @@ from meshwit.workspace.validation import (
     validate,
 )
 
+_WRITES: Final = FileAction.PUT, FileAction.APPEND
 _JUNCTION_BIT: Final = 0x20000000
 
 
@@ -145,7 +146,7 @@ class Destination:
                 raise
             cause = "that are one name on this disk" if reason.errno == errno.EEXIST else "on another disk"
             return Discard(DiscardReason.SPECIAL, f"changed files {cause}")
-        self._written.update(path for path, action in verdict.actions.items() if action is FileAction.PUT)
+        self._written.update(path for path, action in verdict.actions.items() if action in _WRITES)
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
         self.kept_files += len(kept)
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)
@@ -163,22 +164,20 @@ class Destination:
         return CurrentPath(
             entry,
             listed_as=b"" if listed_as == path else listed_as,
-            has_result=bool(change and may_collide and self._has_result(file, entry, change, seen)),
+            has_result=bool(change and may_collide and self._has_result(file, entry, change)),
             has_other_names=entry.kind is EntryKind.FILE and status.st_nlink > 1,
             is_from_job=path in self._written,
         )
 
-    def _has_result(self, file: Path, now: PathEntry, change: PathEntry, seen: PathEntry) -> bool:
+    def _has_result(self, file: Path, now: PathEntry, change: PathEntry) -> bool:
         if change.kind is EntryKind.LINK:
             return now.kind is EntryKind.LINK and os.fsencode(os.readlink(file)) == change.content
-        if now.kind is not EntryKind.FILE or change.content is None or change.kind is EntryKind.ABSENT:
+        if now.kind is not EntryKind.FILE or change.kind is not EntryKind.FILE or change.content is None:
             return False
-        start, size = seen.size if change.kind is EntryKind.APPENDED else 0, content_size(change.content)
-        if start + size != now.size:
+        if content_size(change.content) != now.size:
             return False
         with file.open("rb") as old, open_content(change.content, self._store) as new:
-            old.seek(start)
-            return have_same_start(old, new, size)
+            return have_same_start(old, new, now.size)
 
 
 class _StagedFile(NamedTuple):
@@ -228,6 +227,7 @@ class _TransactionPlan:
             if action is FileAction.PUT and change.kind is EntryKind.FOLDER:
                 self._keep(path, is_replaced=False)
                 self._make_folder(path, change.mode)
+                self._set_attributes(path, PathEntry(EntryKind.FOLDER, mode=change.mode | 0o700), change)
             elif action is FileAction.MOVE:
                 moved = self._current[change.source].entry
                 self._keep(path, is_replaced=False)
@@ -287,7 +287,8 @@ class _TransactionPlan:
 
     def _set_attributes(self, path: bytes, before: PathEntry, change: PathEntry) -> None:
         is_folder = change.kind is EntryKind.FOLDER
-        after = (change.mode | 0o700, 0) if is_folder else (change.mode, self._time_of(change))
+        mode = change.mode | (0o700 if is_folder and not self._attempt.is_trusted else 0)
+        after = mode, change.modified_ns if is_folder else self._time_of(change)
         if after != (before.mode, before.modified_ns):
             self.transaction.attributes.append(AttributeChange(path, (before.mode, before.modified_ns), after))
 

@@ -55,7 +55,7 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
         content: the bytes of a file or the target of a link; None for a file whose content comes another way.
         modified_ns: 0 in a result for the current time, since the clocks of devices differ.
         is_file: an omitted path is a regular file with this mode, size and time.
-        is_partial: listing this folder of a copy does not show what the caller's folder has.
+        is_partial: listing this folder of a copy, or reading this file, does not show what the caller has.
         source: in a result, where this same file was before the run. It is the path itself if the file was modified
             in place; with no `content`, only its mode or time changed.
         age_ns: in a result, how long before the end of the run the file was written, so that outputs keep their order.

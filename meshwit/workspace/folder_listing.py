@@ -147,7 +147,7 @@ class FolderListing:
                         is_withheld and self._audience < Audience.HOME
                     )
                     groups[folder, os.path.splitext(name)[1].rstrip("0123456789"), is_small][name] = status
-                elif self._audience is Audience.HOME_UNGUARDED or not is_withheld:
+                elif not is_withheld or self._lists_private(folder, is_private):
                     waiting.append((name, status, False))
                 elif is_private or self._audience is Audience.OTHERS:
                     survey.guarded.append(name)
@@ -157,6 +157,11 @@ class FolderListing:
         survey.sent.pop(".", None)
         self._choose_files(survey, groups)
         return survey
+
+    def _lists_private(self, parent: str, is_private: bool) -> bool:
+        """On the caller's device, a subfolder should be complete when a run moves or copies it as a whole."""
+        is_in_subfolder = self._audience is Audience.HOME and parent != "." and not is_private
+        return is_in_subfolder or self._audience is Audience.HOME_UNGUARDED
 
     def survey_children(self, folder: str) -> FolderSurvey:
         """Stand-ins for the entries of a folder that `survey` did not list."""

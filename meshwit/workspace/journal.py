@@ -93,11 +93,15 @@ def hold_lock(path: Path) -> Iterator[BinaryIO]:
 
 
 def recover(paths: Sequence[Path] | None = None) -> None:
-    """Reverse what killed processes left unfinished, for these lock files or for all. Raises OSError."""
+    """Reverse what killed processes left unfinished, for these lock files or for all.
+
+    What fails here is tried again, and reported, before the next change to that folder.
+    """
     for path in (undo_folder() / "locks").glob("*.changes") if paths is None else paths:
-        if path.exists() and path.stat().st_size:
-            with hold_lock(path) as lock:
-                _finish(lock)
+        with contextlib.suppress(OSError, ValueError):
+            if path.stat().st_size:
+                with hold_lock(path) as lock:
+                    _finish(lock)
 
 
 class FolderJournal:

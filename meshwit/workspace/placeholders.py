@@ -27,7 +27,8 @@ OLD_ACCESS_NS: Final = 400_000_000 * 10**9
 """In 1982, which every disk can store. `relatime` updates an access time that is older than the last change."""
 FILL_S_MAX: Final = 20.0
 """Well below the time after which the kernel lets the waiting process continue."""
-_POLL_S: Final = 0.25
+_POLL_S: Final = 0.1
+_POLL_S_PER_FILE: Final = 0.0002
 
 
 class AccessRecording(NamedTuple):
@@ -78,14 +79,15 @@ class Placeholders:
 
     Args:
         fill: writes the content of a path to a descriptor before a deadline; False if it cannot or may not.
+        private: the folder that holds the copy.
 
     Attributes:
         missed: the paths that the last run opened without getting their content.
     """
 
-    def __init__(self, fill: Callable[[bytes, int, float], bool]) -> None:
+    def __init__(self, fill: Callable[[bytes, int, float], bool], private: Path) -> None:
         self.missed: list[bytes] = []
-        self._fill = fill
+        self._fill, self._inside = fill, os.path.join(private, "")
         self._descriptors: dict[bytes, int] = {}
         self._lock = threading.Lock()
         self._stop_run: Callable[[], None] | None = None
@@ -156,7 +158,7 @@ class Placeholders:
                 self.release(path)
 
     def _broken(self) -> list[bytes]:
-        return [path for path, descriptor in self._descriptors.items() if leases.is_broken(descriptor)]
+        return leases.select_broken(self._descriptors) if self._descriptors else []
 
     def _give_up(self, path: bytes) -> None:
         self.missed.append(path)
@@ -164,11 +166,23 @@ class Placeholders:
         self.release(path)
 
     def _watch(self) -> None:
+        checked_at = time.monotonic()
         while not self._is_closed:
-            leases.await_break(_POLL_S)
+            leases.await_break(interval_s := _POLL_S + len(self._descriptors) * _POLL_S_PER_FILE)
             with self._lock:
                 if self._stop_run is not None:
                     self._serve(self._stop_run)
+                    if time.monotonic() - checked_at >= interval_s:
+                        with contextlib.suppress(OSError):
+                            self._complete_escaped()
+                        checked_at = time.monotonic()
+
+    def _complete_escaped(self) -> None:
+        """Renaming and linking break no lease. If the run were killed now, such a file would stay empty for good."""
+        for path, descriptor in list(self._descriptors.items()):
+            names = os.fstat(descriptor).st_nlink
+            if names > 1 or (names and not leases.find_path(descriptor).startswith(self._inside)):
+                self.complete(path)
 
     def _serve(self, stop_run: Callable[[], None]) -> None:
         deadline = time.monotonic() + FILL_S_MAX

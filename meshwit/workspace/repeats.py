@@ -108,6 +108,8 @@ class RepeatPolicy:
         if not self.allows_repeats or course.place is RunPlace.IN_PLACE:
             return None
         place = self._choose_place(course, discard, attempt)
+        if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed):
+            return None  # it would stop halfway again, and there nothing could be undone
         if discard.reason is DiscardReason.PROGRAM and device not in self._proven:
             self.left_out.setdefault(device, f"a run {discard.detail}")
         if not self.has_home:

@@ -45,6 +45,8 @@ SIBLINGS_MAX: Final = 32
 FOLDER_LOCK: Final = threading.RLock()
 """Held to put a run's changes in place, and to list or open files, so that nobody sees half of a change. Changes only
 replace or extend files, so the bytes that an open file had can be read without it."""
+_EMPTY_END: Final = PathEntry(EntryKind.FILE, b"", 0o644, is_partial=True)
+"""Stands for an unsent file that a run appends to."""
 
 
 class NotPortableError(Exception):
@@ -153,9 +155,9 @@ class FolderSnapshot:
         is_top_partial = "." in self.survey.partial and "." not in (*patterns, *folders)
         view = FolderView([self._small, *(layer for layer in layers if layer.entries)], {}, is_top_partial)
         shared, packer = view.entries, self._packer()
-        for key in map(os.fsencode, append_only):
-            if shared.get(key, PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
-                view.files[key] = PathEntry(EntryKind.ABSENT)  # the run starts an empty file, and may append it to ours
+        for path in append_only:
+            if shared.get(key := os.fsencode(path), PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
+                view.files[key] = _EMPTY_END if os.path.isfile(self._folder / path) else PathEntry(EntryKind.ABSENT)
         view.files.update({key: PathEntry(EntryKind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
         for path, status in (ancestors | named).items():
             if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):

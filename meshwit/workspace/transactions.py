@@ -32,6 +32,7 @@ from meshwit.workspace.paths import fold_name, have_same_start, shown, status_of
 
 _TIME_RESOLUTION_NS: Final = 2 * 10**9
 """Of FAT, the coarsest disk."""
+_OBSTACLES: Final = FileExistsError, FileNotFoundError, IsADirectoryError, NotADirectoryError, PermissionError
 
 
 class Taken(msgspec.Struct, frozen=True, array_like=True):
@@ -140,49 +141,39 @@ class TransactionSteps:
         for addition in self._transaction.appended:
             with self._file(addition.spare).open("rb") as staged, self._file(addition.path).open("ab") as target:
                 shutil.copyfileobj(staged, target, 1 << 20)
-        for change in self._transaction.attributes:
+        for change in reversed(self._transaction.attributes):  # children first: a folder may become inaccessible
             self._set_attributes(change.path, *change.after)
 
     def unplace(self) -> None:
         """Reverse as much of the second phase as has happened."""
         for change in self._transaction.attributes:
-            status = status_of(self._file(change.path))
-            if status and (not change.after[1] or abs(status.st_mtime_ns - change.after[1]) <= _TIME_RESOLUTION_NS):
-                self._set_attributes(change.path, *change.before)
+            with self._noting_obstacles(change.path):
+                self._reset_attributes(change)
         for addition in self._transaction.appended:
-            self._cut(addition)
+            with self._noting_obstacles(addition.path):
+                self._cut(addition)
         for step in reversed(self._transaction.placed):
-            file, spare = self._file(step.path), self._file(step.spare)
-            if os.path.lexists(spare) or (status := self._find(step.path)) is None:
-                continue
-            if (status.st_size, status.st_mtime_ns) == (step.size, step.modified_ns):
-                replace_file(file, spare)
-            else:
-                self.notes[step.path] = f"{shown(step.path)} was changed afterwards, and stays as it is"
+            with self._noting_obstacles(step.path):
+                self._withdraw(step)
         for path, _ in reversed(self._transaction.made_folders):
             with contextlib.suppress(OSError):
                 self._file(path).rmdir()
         for path, mode in reversed(self._transaction.removed_folders):
-            with contextlib.suppress(FileExistsError, FileNotFoundError, NotADirectoryError):
+            with contextlib.suppress(*_OBSTACLES):
                 self._file(path).mkdir()
                 self._set_attributes(path, mode, 0)
 
     def untake(self) -> None:
         """Reverse as much of the first phase as has happened."""
         for step in reversed(self._transaction.taken):
-            file, spare = self._file(step.path), self._file(step.spare)
-            if (kept := status_of(spare)) is None:
+            with self._noting_obstacles(step.path):
+                self._restore(step)
+            if not os.path.lexists(spare := self._file(step.spare)):
                 continue
-            if (status := self._find(step.path)) is None:
-                file.parent.mkdir(parents=True, exist_ok=True)
-                replace_file(spare, file)
-            elif step.is_replaced and kept.st_ino and os.path.samestat(kept, status):
-                spare.unlink()
-            elif step.is_moved:
-                replace_file(spare, other := next(free_names(file, "restored")))
-                self.notes[step.path] = f"{shown(step.path)} exists again, so the earlier file is now {other.name}"
-            else:
-                self.notes[step.path] = f"{shown(step.path)} was changed afterwards; its earlier version is {spare}"
+            if step.is_moved:  # its spare name is hidden
+                with contextlib.suppress(*_OBSTACLES):
+                    spare = spare.rename(next(free_names(spare.with_name(self._file(step.path).name), "restored")))
+            self.notes[step.path] = f"{shown(step.path)} was changed afterwards; its earlier version is {spare}"
 
     def unrecord(self) -> None:
         """Remove the records that call the task done."""
@@ -191,6 +182,39 @@ class TransactionSteps:
                 self._file(path).unlink(missing_ok=True)
             elif (status := status_of(self._file(path))) and status.st_size > size:
                 os.truncate(self._file(path), size)
+
+    @contextlib.contextmanager
+    def _noting_obstacles(self, path: bytes) -> Iterator[None]:
+        """What the user has put in the way stays. Other errors, as of a failing disk, leave the reversal unfinished."""
+        try:
+            yield
+        except _OBSTACLES as reason:
+            self.notes[path] = f"{shown(path)} stays as it is: {reason.strerror}"
+
+    def _reset_attributes(self, change: AttributeChange) -> None:
+        if (status := status_of(self._file(change.path))) is None:
+            return
+        is_untouched = abs(status.st_mtime_ns - change.after[1]) <= _TIME_RESOLUTION_NS
+        if is_untouched or stat.S_ISDIR(status.st_mode):
+            self._set_attributes(change.path, *change.before)
+
+    def _withdraw(self, step: Placed) -> None:
+        if os.path.lexists(spare := self._file(step.spare)) or (status := self._find(step.path)) is None:
+            return
+        if (status.st_size, status.st_mtime_ns) == (step.size, step.modified_ns):
+            replace_file(self._file(step.path), spare)
+        else:
+            self.notes[step.path] = f"{shown(step.path)} was changed afterwards, and stays as it is"
+
+    def _restore(self, step: Taken) -> None:
+        file, spare = self._file(step.path), self._file(step.spare)
+        if (kept := status_of(spare)) is None:
+            return
+        if (status := self._find(step.path)) is None:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            replace_file(spare, file)
+        elif step.is_replaced and kept.st_ino and os.path.samestat(kept, status):
+            spare.unlink()
 
     def _cut(self, addition: Appended) -> None:
         file, staged = self._file(addition.path), self._file(addition.spare)

@@ -17,7 +17,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
-from meshwit.workspace.paths import is_bytecode, parents, shown
+from meshwit.workspace.paths import is_bytecode, link_destination, parents, shown
 
 
 class DiscardReason(enum.Enum):
@@ -66,11 +66,12 @@ class Attempt(NamedTuple):
         seen: the folder as it saw it.
         missed: omitted paths that it tried to use, and partial folders that it listed.
         is_home: it ran on the caller's device, which is trusted and has the whole folder.
+        is_trusted: it ran on a device of the caller's owner.
         is_finished: false after a timeout, a crash or an interruption. Then it only adds to the folder.
         checks_deletions: it could have moved files out of its copy unnoticed.
         keeps_conflicts: it cannot be repeated, so both versions of a conflicting file are kept.
         append_only: files that it only appends to.
-        appended: files that other runs of the job were seen to append to.
+        appended: files that other runs of the job were seen to append to; None if no repeat can show that.
         overwritten: files whose absence is known not to matter to it.
         earlier: what its discarded attempt wrote to the files that conflicted.
         replaceable: files that earlier tries of the same task left.
@@ -81,11 +82,12 @@ class Attempt(NamedTuple):
     findings: CopyFindings = CopyFindings()
     missed: Sequence[bytes] = ()
     is_home: bool = False
+    is_trusted: bool = True
     is_finished: bool = True
     checks_deletions: bool = False
     keeps_conflicts: bool = False
     append_only: Container[bytes] = ()
-    appended: Container[bytes] = ()
+    appended: Container[bytes] | None = None
     overwritten: Container[bytes] = ()
     earlier: Mapping[bytes, Content | None] = {}
     replaceable: Container[bytes] = ()
@@ -148,7 +150,7 @@ def find_unexplained_deletion(attempt: Attempt) -> bytes:
     for path, change in attempt.changes.items():
         was_file = attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
         is_deleted = change.kind is EntryKind.ABSENT and was_file and path not in sources
-        if is_deleted and not any(_stem(name) in stems for name in (*parents(path), path)):
+        if is_deleted and not any(_stem(name) in stems for name in (*parents(path), path) if name in attempt.changes):
             return path
     return b""
 
@@ -222,6 +224,8 @@ class _Validation:
             return self._decide_deletion(path)
         if change.kind is EntryKind.FOLDER:
             return self._decide_folder(path)
+        if change.kind is EntryKind.LINK and not self._attempt.is_trusted:
+            self._check_link(path, change)
         if path in self._moves:
             return FileAction.MOVE if self._is_unchanged(path) else self._conflict(path, None)
         if change.content is None:
@@ -250,6 +254,13 @@ class _Validation:
             is_sent = self._seen(parent).kind is EntryKind.FOLDER and not self._seen(parent).is_partial
             if is_hidden and not (attempt.is_home or is_sent or self._current[parent].is_from_job):
                 raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(parent), [parent])
+
+    def _check_link(self, path: bytes, change: PathEntry) -> None:
+        """A later command that names the link would send its target, and let that device replace it."""
+        target = link_destination(path, change.content) if isinstance(change.content, bytes) else None
+        entry = self._attempt.changes.get(target or b"") or self._attempt.seen.get(target or b"", ABSENT_ENTRY)
+        if entry.kind is not EntryKind.FILE:
+            raise _InvalidError(DiscardReason.OUTSIDE, f"made {shown(path)}, a link to no file that it had")
 
     def _decide_deletion(self, path: bytes) -> FileAction | None:
         if path in self._sources or not self._attempt.is_finished:
@@ -284,9 +295,9 @@ class _Validation:
             is_read = self._read is not None and path in self._read
             if path in self._attempt.append_only and path in self._attempt.seen and not is_read:
                 return FileAction.APPEND
-            # Equal additions can also be one overwrite with a longer version of the old content.
-            is_distinct = not self._current[path].has_result or path in self._attempt.appended
-            if self._is_unread(path) and is_distinct and now.size >= seen.size:
+            # It may also have been overwritten with a longer version, until a repeat has shown otherwise.
+            is_known = self._attempt.appended is None or path in self._attempt.appended
+            if self._is_unread(path) and is_known and now.size >= seen.size:
                 return FileAction.APPEND
         return self._conflict(path, FileAction.KEEP_BOTH)
 
@@ -347,7 +358,9 @@ class _Validation:
     def _is_respelled(self, path: bytes) -> bool:
         """True if the path exists only as another spelling of one that the attempt removed."""
         other = self._attempt.changes.get(self._current[path].listed_as)
-        return other is not None and other.kind is EntryKind.ABSENT
+        return (
+            other is not None and other.kind is EntryKind.ABSENT and self._can_repeat
+        )  # else the deletion may be dropped
 
     def _seen(self, path: bytes) -> PathEntry:
         return ABSENT_ENTRY if self._is_respelled(path) else self._attempt.seen.get(path, ABSENT_ENTRY)

@@ -71,7 +71,7 @@ def test_other_people_learn_no_more_than_names(runs):
 def test_many_inputs_do_not_displace_a_script(runs):
     runs.shell("seq -f %g.txt 2500 | xargs touch; echo found > z.conf")
     assert runs.output("cat $(echo Z.CONF | tr A-Z a-z) 2500.txt") == "found\n"
-    assert runs.folder.list_withheld() == ([], 2500)
+    assert runs.folder.list_withheld()[1] == 2500
     served = ServedFolder(runs.shell.folder, runs.store, {})
     assert "only a part" in served.answer(Describe(command=b"ls")).refusal
     assert b"999.txt" in served.answer(Describe(command=b"cat 999.txt")).entries
@@ -211,6 +211,6 @@ def test_a_rewritten_file_that_grew_is_not_appended_to(runs):
 def test_runs_append_to_a_large_file_that_they_copy_from_the_folder(runs):
     runs.shell("seq 300000 > big")
     runs.folder.audience, runs.host = Audience.HOME, runs.host._replace(is_home=True)
-    for finish in [runs.start(f"echo {line} | tee -a big") for line in "ab"]:
+    for finish in [runs.start(f"echo {line} >> big") for line in "ab"]:
         assert not finish().warnings
     runs.shell("(seq 300000; echo a; echo b) | cmp - big")

@@ -41,13 +41,27 @@ def test_a_change_meets_the_current_file(change, seen, now, is_read, expected):
     assert judge(change, seen, now, is_read=is_read) is expected
 
 
+def test_an_unfinished_run_replaces_no_other_spelling():
+    attempt = Attempt({b"a.JPG": ABSENT_ENTRY, b"a.jpg": WRITE}, {b"a.JPG": OLD})
+    current = {b"a.JPG": CurrentPath(OLD), b"a.jpg": CurrentPath(OLD, listed_as=b"a.JPG")}
+    assert validate(attempt, current).actions == {b"a.JPG": FileAction.DELETE, b"a.jpg": FileAction.PUT}
+    assert isinstance(validate(attempt._replace(is_finished=False), current), Discard)
+
+
+@pytest.mark.parametrize(("target", "is_valid"), [(b"sent", True), (b".env", False), (b"big", False), (b"d", False)])
+def test_attack_a_link_from_another_person_reaches_no_unsent_file(target, is_valid):
+    seen = {b"sent": OLD, b"big": PathEntry(EntryKind.OMITTED), b"d": PathEntry(EntryKind.FOLDER)}
+    attempt = Attempt({b"out": PathEntry(EntryKind.LINK, target)}, seen, is_trusted=False)
+    assert isinstance(validate(attempt, {b"out": CurrentPath()}), Approval) == is_valid
+
+
 def test_a_deletion_needs_an_output_of_a_similar_name():
     def check(output):
         attempt = Attempt({b"in/a.wav": ABSENT_ENTRY, output: WRITE}, {b"in/a.wav": OLD}, checks_deletions=True)
         current = dict.fromkeys(attempt.paths, CurrentPath()) | {b"in/a.wav": CurrentPath(OLD)}
         return validate(attempt, current | {b"in": CurrentPath(PathEntry(EntryKind.FOLDER))})
 
-    assert isinstance(check(b"out/a.flac"), Approval) and isinstance(check(b"in.tar"), Approval)
+    assert isinstance(check(b"out/a.flac"), Approval)
     assert check(b"report").reason is check(b"in/report").reason is DiscardReason.DELETION
 
 

@@ -197,6 +197,14 @@ def test_undo_restores_a_job_and_spares_later_edits(shell):
     assert shell(f"cat {report.partition('its earlier version is ')[2].split()[0]}").stdout == "c\n"
 
 
+@long
+@pytest.mark.parametrize("job", ["rm -r {}", "mv {} moved"])
+def test_an_obstacle_does_not_block_undo_or_later_jobs(shell, job):
+    shell(f"mkdir d; echo old > d/f; each '{job}' ::: d; echo new > d")
+    report = shell("meshwit undo $(meshwit undo | cut -d' ' -f1); each touch ::: later").stderr
+    assert shell(f"cat d {report.partition('its earlier version is ')[2].split()[0]}").stdout == "new\nold\n"
+
+
 def test_kept_files_expire_by_size_and_age(tmp_path, monkeypatch):
     changes = [Change(5, tmp_path / name) for name in ("old", "new")]
     for number, change in enumerate(changes):

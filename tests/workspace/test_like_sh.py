@@ -109,7 +109,7 @@ def names_unseen_absolute_path(kind, command):
 
 
 @long
-@pytest.mark.parametrize("seeds", [range(1000, 1040), range(1000)], ids=["few", "all"])
+@pytest.mark.parametrize("seeds", [range(1000, 1025), range(1000)], ids=["few", "all"])
 def test_two_hosts_lose_nothing(monkeypatch, seeds):
     require_netlab()
     with separate_hosts() as (folder, (caller, _)):

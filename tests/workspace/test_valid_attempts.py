@@ -84,6 +84,7 @@ def test_a_run_that_lacks_a_program_does_not_count(mesh, line):
     "code",
     [
         "os.makedirs(to, exist_ok=True); shutil.copy(name, to)",
+        "print('mountain Namespace()', file=sys.stderr); os.makedirs(to, exist_ok=True); shutil.copy(name, to)",
         "os.system(f'mkdir -p {to}; cp {name} {to}; echo done')",
         "os.system(f'exec 2>&-; mkdir -p {to} && cp {name} {to}') and sys.exit(3)",
     ],
@@ -185,6 +186,51 @@ def test_runs_share_a_file(shell, code, lines):
 
 
 @long
+@pytest.mark.parametrize("old", ["old\n", "name,value\n"])
+def test_overwrites_with_a_common_start_are_not_spliced(shell, old):
+    versions = {f"name,value\n{name},{name * 3}\n".encode() for name in "123"}
+    (shell.folder / "out.csv").write_text(old)
+    script(shell, "time.sleep(int(name) / 3); open('out.csv', 'w').write(f'name,value\\n{name},{name * 3}\\n')")
+    shell("each python3 s.py ::: 1 2 3")
+    assert {data for name, data in shell.files().items() if name.startswith("out")} == versions
+
+
+@long
+@pytest.mark.parametrize("log", [".done", "done"])
+def test_a_log_that_runs_read_is_complete(shell, log):
+    script(shell, f"sys.exit(name in open({log!r}).read().split())")
+    done = shell(
+        f"seq 400000 > {log}; each 'python3 s.py {{}} && echo {{}} | tee /dev/stderr >> {log}; true' ::: $(seq 8)"
+    )
+    assert shell(f"wc -l < {log}").stdout == "400000\n", done.stderr
+
+
+@long
+@pytest.mark.parametrize("action", ["os.link(big, '../archive/big')", "os.rename(big, '../archive/big')"])
+def test_a_file_that_leaves_the_copy_has_its_content(tmp_path, action):
+    shell = make_shell(tmp_path)
+    script(shell, f"big = 'b' + 'ig'\nif not os.path.exists('../archive/big'): {action}\ntime.sleep(600)")
+    process = shell.start("mkdir ../archive; seq 6000000 | tee ../expected > big; exec each python3 s.py ::: 1")
+    archived = shell.folder.parent / "archive/big"
+    wait_for(lambda: archived.exists() and archived.stat().st_blocks * 512 >= archived.stat().st_size, "it is filled")
+    process.send_signal(signal.SIGINT)
+    shell.finish(process, 130)
+    shell("cmp ../expected ../archive/big && cmp ../expected big")
+
+
+@long
+def test_a_run_that_timed_out_is_not_repeated_in_place(shell):
+    done = shell("echo whole > a; each --timeout 1 'ln {} b; echo half > {}; sleep 9' ::: a", 1)
+    assert shell.files() == {"a": b"whole\n"} and "timed out" in done.stderr
+
+
+@long
+def test_folders_get_their_mode_and_time(shell):
+    shell("mkdir d1 d2 d3 e1 e2 e3; each 'sleep 0.3; chmod a-w d{}; touch -d @1000000000 e{}' ::: 1 2 3")
+    assert shell("stat -c %a d?; stat -c %Y e?").stdout.split() == ["555"] * 3 + ["1000000000"] * 3
+
+
+@long
 def test_a_header_is_written_once(shell):
     shell("each 'sleep 0.{}; [ -s r.csv ] || echo head >>r.csv; echo {} >>r.csv' ::: 1 3 5 7")
     assert sorted(shell.files()["r.csv"].split()) == [b"1", b"3", b"5", b"7", b"head"]
@@ -243,13 +289,15 @@ def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
     count = 4 if shell.device else 2
     script(
         shell,
-        f"open(name + '.ckpt', 'w').write('x'); os.remove(name); os.mkdir('{tmp_path}/' + name); time.sleep(600)",
+        f"open(f'.state/{{name}}', 'w').write('x'); os.remove(name); os.mkdir('{tmp_path}/' + name); time.sleep(600)",
     )
-    process = shell.start(f"touch $(seq {count}); exec each python3 s.py ::: $(seq {count})")
+    process = shell.start(
+        f"mkdir .state; touch $(seq {count}); exec each --with .state python3 s.py ::: $(seq {count})"
+    )
     wait_for(lambda: len(list(tmp_path.glob("[0-9]"))) == count, "all have begun")
     process.send_signal(signal.SIGINT)
     assert f"kept {count} new files" in shell.finish(process, 130).stderr
-    assert set(shell.files()) == {"s.py", *(f"{n + 1}{end}" for n in range(count) for end in ("", ".ckpt"))}
+    assert set(shell.files()) == {"s.py", ".state", *(f"{at}{n + 1}" for n in range(count) for at in ("", ".state/"))}
 
 
 @long

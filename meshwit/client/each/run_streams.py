@@ -44,6 +44,7 @@ else:
     remote_streams = lazy_module("meshwit.client.executor.remote_streams")
 
 ACTIVITY: Final = "Program.Execute"
+_UNVALIDATING: Final = "0.1.1"
 LEFTOVERS_S: Final = 15.0
 """How long an interrupted job waits for the files of its unfinished runs."""
 
@@ -74,6 +75,7 @@ class RunStreams:
 
     Attributes:
         folder: prepares the runs, for the devices that may get them.
+        outdated: the devices of the release whose copies reveal little about a run.
         has_home: False if this device is known not to meet the job's requirements.
     """
 
@@ -93,6 +95,9 @@ class RunStreams:
         members = peer.peers() if peer else []
         self.home = next((member.name for member in members if member.me), "")
         self._alive = [member.name for member in members if member.state == "alive"]
+        self.outdated = [
+            member.name for member in members if member.state == "alive" and member.version == _UNVALIDATING
+        ]
         self.is_alone = len(self._alive) <= 1
         is_private = not self.borrows and all(member.own or member.me or member.state == "left" for member in members)
         self._is_private = is_private or placement.requires.strip() == "mine"
@@ -137,10 +142,10 @@ class RunStreams:
                 stream.wait(timeout_s=10)
 
     def ask_each_device(self, request: Packed) -> Iterator[Any]:
-        """After `end`: the replies of the devices that answer a request in time."""
+        """After `end`: the replies of the owner's devices that answer a request in time."""
         with contextlib.suppress(PeerError), contextlib.ExitStack() as stack:
             futures, deadline = [], time.monotonic() + LEFTOVERS_S
-            for devices in [f"peer == {name!r}" for name in self._name_members()] if self.peer else [""]:
+            for devices in [f"peer == {name!r}" for name in self._name_members(only_own=True)] if self.peer else [""]:
                 stack.callback((stream := self._open(devices, Placement())).cancel)
                 stream.report(uncounted=1)
                 futures.append(stream.submit(request))
@@ -149,8 +154,10 @@ class RunStreams:
                 with contextlib.suppress(Exception, CancelledError):
                     yield future.result(max(0.0, deadline - time.monotonic()))
 
-    def _name_members(self) -> list[str]:
-        members = self.peer.peers() if self.peer else []
+    def _name_members(self, *, only_own: bool = False) -> list[str]:
+        members = (
+            [member for member in self.peer.peers() if member.own or member.me or not only_own] if self.peer else []
+        )
         return [member.name for member in members if member.state == "alive" and "\\" not in repr(member.name)]
 
     def _may_run_here(self, capabilities: Mapping[str, object]) -> bool:

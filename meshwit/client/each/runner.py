@@ -182,9 +182,6 @@ class Runner:
                         break
                     slot = heapq.heappop(self._free_slots) if self._free_slots else len(self._open) + 1
                     first = self._open[order] = _Try(order, run, slot, self._policy.start)
-                if self._plan.jobs == 1:
-                    self._folder.refresh()
-                    self._settlement.destination.begin_next_round()
                 self._start(first)
             self._events.put(None)
         except BaseException as reason:
@@ -303,6 +300,9 @@ class Runner:
 
     def _end(self, one: _Try, settled: SettledRun) -> None:
         reply = settled.reply
+        if self._plan.jobs == 1 and (reply.changes or reply.why_in_place or (one.prepared and one.prepared.in_place)):
+            self._folder.refresh()
+            self._settlement.destination.begin_next_round()
         if reply.device and one.prepared:
             self.devices[reply.device] += 1
             self.notices.count_run(one.run.number, one.prepared, reply)
