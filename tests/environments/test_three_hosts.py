@@ -181,6 +181,21 @@ def test_a_package_from_a_folder_is_compared_by_its_contents(lab, version):
     assert lab.shell(f"""{caller.python} -m meshwit train --requires 'peer == "d1"' fit.py""").stdout == "new\n"
 
 
+def test_a_call_does_not_begin_without_the_packages_that_it_imports(lab, caller):
+    install(caller.packages, "late", "1.0")
+    log = lab.index / "begun"
+    code = f"""
+__import__("late")
+def work():
+    with open({str(log)!r}, "a") as file:
+        file.write("begun")
+    import late
+on("d1", work)
+"""
+    caller.run(code)
+    assert log.read_text() == "begun"
+
+
 def test_an_equal_package_from_a_folder_starts_no_build(lab, caller):
     for packages in (lab.packages, caller.packages):
         install_from_folder(packages, "equal", "1.0")

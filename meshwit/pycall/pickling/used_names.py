@@ -57,6 +57,12 @@ def names_in_class_bodies(code: CodeType) -> tuple[str, ...]:
     )
 
 
+@lru_cache(1024)
+def imported_packages(code: CodeType) -> frozenset[str]:
+    """The top-level modules in the import statements of the code."""
+    return frozenset(name.partition(".")[0] for inner in nested_code(code) for name in _operands(inner, "IMPORT_NAME"))
+
+
 def _operands(code: CodeType, operation: str) -> set[str]:
     return {each.argval for each in dis.get_instructions(code) if each.opname == operation}
 

@@ -280,8 +280,10 @@ class ForeignFiles:
             self._refuse(_file_reason("of a dataset"))
         elif event in _PROGRAMS and not self._is_initializing and not _asks_for_itself():
             self._start_program(event, arguments)
-        elif event == CALL_BEGINS and (files := self._mirrored()):
-            files.mention(*arguments)
+        elif event == CALL_BEGINS:
+            PACKAGE_WATCH.expect(arguments[0])
+            if files := self._mirrored():
+                files.mention(*arguments)
         elif event in _COORDINATING and arguments[0] != -1 and self._files and self._files.has_written:
             self._refuse(_file_reason("that it locks, or maps for writing"))
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from functools import partial
 from importlib import metadata
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -25,6 +25,7 @@ from meshwit.environments.descriptions import PackagePin
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.package_versions import difference, loaded_packages, version_of
+from meshwit.pycall.pickling.used_names import imported_packages
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ class PackageWatch(ImportWatch):
         self._python: Mapping[str, Any] | None = None
         self._is_local = self._is_calling = False
         self._depth = 0
+        self._expected: CodeType | None = None
 
     def adopt(self, calling: Mapping[str, Any], controllers: Set[str]) -> None:
         """Compare with this caller from now on, except for the packages of `controllers`."""
@@ -108,6 +110,15 @@ class PackageWatch(ImportWatch):
                 self._check()
 
         return call
+
+    def expect(self, function: object) -> None:
+        """Stop a call before it begins if its function imports one of the caller's loaded packages that is unfit."""
+        if isinstance(function, FunctionType) and function.__code__ is not self._expected:
+            for name in sorted(imported_packages(function.__code__) & self._loaded):
+                if not is_installed(name):
+                    raise MissingPackageError(name)
+            self._check()
+            self._expected = function.__code__
 
     def culprits(self, error: BaseException | None) -> tuple[str, ...]:
         """The top-level modules with which an environment might prevent this error."""
