@@ -147,6 +147,7 @@ def _compose(chance, base, inputs):
     ]
     writes_outside = chance.random() < 0.2
     steps.append(chance.choice(outside if writes_outside else endings + reads[:3])())
+    steps.insert(0, ": {#}")  # without a replacement string, the input would be appended
     return "; ".join(steps), inputs, writes_outside
 
 
