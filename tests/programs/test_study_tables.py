@@ -28,8 +28,7 @@ def test_cells_reach_the_command_as_typed(tmp_path, cells):
     ("text", "expected"),
     [
         ("n\n980\n1\u00a0200\n", ["980", "1200"]),
-        ('n,x\n980,0.5\n"1,200",1.5\n', ["980", "1200"]),
-        ('n,x\n980,a\n"1,200,000",b\n', ["980", "1200000"]),
+        ('n,x\n980.5,a\n"1,200,000",b\n', ["980.5", "1200000"]),
         ("n;x\n1.200,50;a\n\u22123,5;b\n", ["1200.50", "-3.5"]),
         ("```csv\nn,x\n\uff11\uff12,a\n```\n", ["12"]),
         ("n;x\n1'200.50;a\n", ["1200.50"]),
@@ -37,6 +36,15 @@ def test_cells_reach_the_command_as_typed(tmp_path, cells):
 )
 def test_numbers_lose_their_separators(tmp_path, text, expected):
     assert column(tmp_path, text) == expected
+
+
+@pytest.mark.parametrize(
+    "cells", [["980", "1,200"], ["192.168.100.101"], ["255,128,100"], ["64,128,256", "32"], ["128 256", "512"]]
+)
+def test_what_may_be_a_list_stays_as_typed_with_a_warning(tmp_path, cells):
+    warnings = []
+    assert column(tmp_path, "n,x\n" + "".join(f'"{cell}",0.5\n' for cell in cells), warnings.append) == cells
+    assert len(warnings) == 1 and "the column n" in warnings[0]
 
 
 def test_an_ambiguous_number_is_refused_with_advice_that_needs_no_script(tmp_path):

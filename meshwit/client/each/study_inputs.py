@@ -61,7 +61,8 @@ def _argument(text: str) -> str:
 def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
     """The rows of any file that `Table.Read` reads. Raises OSError and ValueError.
 
-    Cells stay as they were typed, except that numbers get a decimal point and lose separators between thousands.
+    Cells stay as they were typed, except that numbers get a decimal point and lose separators between thousands,
+    unless those could separate several values.
     """
     real = file.resolve(strict=True)
     context = _context.Context(BlobStore(user_folder()), [real.parent], Path(tempfile.gettempdir()))
@@ -82,7 +83,11 @@ def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
     ]
     changed = set()
     for name in parsed[0]:
-        for row, number in zip(rows, _plain_numbers(typed, parsed, name), strict=True):
+        numbers = [_plain_number(cells.get(name), row.get(name)) for cells, row in zip(typed, parsed, strict=True)]
+        lists = [] if any("." in number for number in numbers) else _find_lists(rows, numbers, name)
+        if lists:
+            warn(f"{file.name}: the column {name} has cells such as {lists[0]!r}, which are passed with their separators")
+        for row, number in () if lists else zip(rows, numbers, strict=True):
             if number and number != row[name]:
                 changed.add(row[name])
                 row[name] = number
@@ -92,15 +97,13 @@ def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
     return row_source(rows)
 
 
-def _plain_numbers(typed: Sequence[Mapping[str, Any]], parsed: Sequence[Mapping[str, Any]], name: str) -> list[str]:
-    """A column's numbers as programs read them, with their digits as typed; empty for other cells."""
-    cells = [row.get(name) for row in typed]
-    if all(re.fullmatch(r"\d+( \d+)+", str(cell)) for cell in cells if cell is not None):
-        return [""] * len(cells)  # may be several values, such as `640 480`
-    return [_plain_number(cell, row.get(name)) for cell, row in zip(cells, parsed, strict=True)]
+def _find_lists(rows: Sequence[Mapping[str, str]], numbers: Sequence[str], name: str) -> list[str]:
+    """The whole numbers of a column that may as well be several values, as `255,128,100` and `640 480` may."""
+    return [row[name] for row, number in zip(rows, numbers, strict=True) if number and re.search(r"\d[,. ]\d", row[name])]
 
 
 def _plain_number(cell: object, value: object) -> str:
+    """A number as programs read it, with its digits as typed; empty for another cell."""
     if isinstance(cell, str) and isinstance(value, int | float):
         text = re.sub(f"[{_column.GROUPS}]", "", unicodedata.normalize("NFKC", cell)).replace("\u2212", "-")
         for candidate in (text, text.replace(",", ""), text.replace(".", "").replace(",", ".")):

@@ -23,7 +23,7 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.job_placement import JobRequest, attach_on_mesh
 from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.arriving_frames import arriving_frames
-from meshwit.client.render.frame_making import Calls, RenderRun, Work
+from meshwit.client.render.frame_making import Calls, RenderRun, SceneChangedError, Work
 from meshwit.client.render.frame_saving import FrameDeliveryError
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
@@ -161,6 +161,10 @@ def resume_renders() -> None:
             if time.time() - kept.stat().st_mtime < KEEP_S:  # the next start tries again
                 lock.release()
                 continue
+        except SceneChangedError as reason:  # only the command knew how to read the scene again
+            console.say(f"{job.work.blend}: {reason}")
+            with contextlib.suppress(PeerError):
+                running_peer().cancel_job(job.id)
         except (CommandError, OSError) as reason:  # the job has ended without some of them
             console.say(f"{job.work.blend}: {reason}")
         _forget(kept, lock)

@@ -55,6 +55,20 @@ def machine_folder(home: Path) -> Path:
     return home / "machines" / own_name if is_shared else home
 
 
+def explain_new_identity(folder: Path) -> str:
+    """A message if a peer that starts in this `machine_folder` would be a new device beside another's; else empty."""
+    if folder.parent.name != "machines" or (folder / "peers").exists():
+        return ""
+    try:
+        owner = (file := folder.parents[1] / MACHINE_FILE).read_text(encoding="utf-8").partition("\n")[0]
+    except (OSError, ValueError):
+        return ""
+    return (
+        f"{file.parent} belongs to the machine {owner}, so this one starts as a new device and must join its mesh. "
+        f"If it is the same machine, stop the peer and delete {file}"
+    )
+
+
 def claim_folder(home: Path) -> Path:
     """Tie a home to this machine, unless it belongs to another. Returns `machine_folder`.
 
