@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from meshwit.peer.system.home import explain_new_identity, machine_folder
+from meshwit.peer.trust.profile_store import Home
 from tests.mesh.devices import ROOT
 from tests.netlab import require_netlab
 
@@ -56,3 +58,11 @@ def test_a_machine_stays_itself_after_an_upgrade_a_new_name_and_a_new_installati
     den = start("den", "1")
     (tmp_path / "home" / "machine").unlink()
     assert start("den", "1") == start("study", "1") == start("study", "2") == den
+
+
+def test_a_new_identity_is_announced_once(tmp_path, monkeypatch):
+    (tmp_path / "machine").write_text("attic\n\nnetwork\n")
+    monkeypatch.setenv("MESHWIT_MACHINE", "den")
+    assert "belongs to the machine attic" in explain_new_identity(machine_folder(tmp_path))
+    with Home(tmp_path).profile():
+        assert not explain_new_identity(machine_folder(tmp_path))

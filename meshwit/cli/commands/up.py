@@ -43,6 +43,7 @@ from meshwit.client.device.up_options import (
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.system.home import explain_new_identity
 from meshwit.system.sandbox.policy import SandboxLimits
 
 app = CommandLine()
@@ -198,6 +199,8 @@ def up(
         if child:  # the parent command holds the startup lock
             _run_with_log(options, lambda: None, child=True, asks=asks)
             return
+        if notice := explain_new_identity(home_folder(home)):
+            console.say(notice)
         with prepare_start(options, unattended=log) as end_turn:
             if log:
                 _run_with_log(options, end_turn, child=False, asks=asks)

@@ -40,7 +40,7 @@ AHEAD_PER_SLOT: Final = 64
 AHEAD_BYTES_MAX: Final = 500_000_000
 """With more unfinished input, each slot has only one run waiting."""
 AHEAD_BORROWING: Final = 4096, 10 * AHEAD_BYTES_MAX
-"""Both limits with lenders, whose runs stay unfinished until they have been verified."""
+"""Both limits with lenders, whose runs stay unfinished until their batch has been verified."""
 POLL_S: Final = 0.1
 RENEW_S: Final = 600.0
 """Interval for marking the blobs of waiting runs as used, which protects them from eviction."""

@@ -86,7 +86,9 @@ def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
         numbers = [_plain_number(cells.get(name), row.get(name)) for cells, row in zip(typed, parsed, strict=True)]
         lists = [] if any("." in number for number in numbers) else _find_lists(rows, numbers, name)
         if lists:
-            warn(f"{file.name}: the column {name} has cells such as {lists[0]!r}, which are passed with their separators")
+            warn(
+                f"{file.name}: the column {name} has cells such as {lists[0]!r}, which are passed with their separators"
+            )
         for row, number in () if lists else zip(rows, numbers, strict=True):
             if number and number != row[name]:
                 changed.add(row[name])
@@ -99,7 +101,9 @@ def table_source(file: Path, warn: Callable[[str], None]) -> InputSource:
 
 def _find_lists(rows: Sequence[Mapping[str, str]], numbers: Sequence[str], name: str) -> list[str]:
     """The whole numbers of a column that may as well be several values, as `255,128,100` and `640 480` may."""
-    return [row[name] for row, number in zip(rows, numbers, strict=True) if number and re.search(r"\d[,. ]\d", row[name])]
+    return [
+        row[name] for row, number in zip(rows, numbers, strict=True) if number and re.search(r"\d[,. ]\d", row[name])
+    ]
 
 
 def _plain_number(cell: object, value: object) -> str:
