@@ -81,7 +81,7 @@ class ParentFolders:
             self._parents[parent] = prefix, set(os.listdir(os.fsencode(parent)))
             self._names[parent] = prefix[:-1]
             os.utime(parent, ns=(OLD_ACCESS_NS, OLD_ACCESS_NS))  # so that even a coarse clock shows a change
-        self._stamps = {path: _stamp(path) for path in self._names}
+        self._stamps = {path: self._stamp(path) for path in self._names}
 
     def _add(self, path: Path, name: bytes, original: Path | None) -> None:
         is_folder = original is not None and os.path.isdir(original)
@@ -98,7 +98,7 @@ class ParentFolders:
 
     def find_use(self) -> bytes:
         """A path above the folder that has been changed, listed or missed; empty if there is none."""
-        used = [path for path, stamp in self._stamps.items() if _stamp(path) != stamp]
+        used = [path for path, stamp in self._stamps.items() if self._stamp(path) != stamp]
         for parent in filter(self._parents.__contains__, used):
             prefix, names = self._parents[parent]
             with contextlib.suppress(OSError):
@@ -106,10 +106,10 @@ class ParentFolders:
                     return prefix + min(changed)
         return max((self._names[path] for path in used), key=len, default=b"")
 
-
-def _stamp(path: Path) -> tuple[int, ...]:
-    try:
-        status = path.lstat()
-    except OSError:
-        return ()
-    return status.st_mtime_ns, status.st_atime_ns
+    def _stamp(self, path: Path) -> tuple[int, ...]:
+        try:
+            status = path.lstat()
+        except OSError:
+            return ()
+        is_recorded = self._recording.folders if path in self._parents else self._recording.links
+        return status.st_mtime_ns, status.st_atime_ns * is_recorded

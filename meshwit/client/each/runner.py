@@ -161,8 +161,8 @@ class Runner:
                     self._receive(*event, on_end)
                 else:
                     is_fed, input_error = True, event
-            if self._main.has_ended and self._open and self._events.empty():  # its runs are on other streams
-                self._events.put((next(iter(self._open.values())), self._main.submit(None)))
+            if self._main.has_ended and self._open and self._events.empty():  # the open runs are on other streams
+                self._main.submit(None).result()  # raises why it has ended
             if time.monotonic() - renewed > RENEW_S:
                 renewed = time.monotonic()
                 self._renew_blobs()
