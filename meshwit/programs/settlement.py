@@ -116,9 +116,9 @@ class Settlement:
             changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
             findings=CopyFindings(),
         )
-        is_doubtful = not (attempt.is_home and not attempt.findings.is_approximate) and not reply.timed_out
+        needs_check = not (attempt.is_home and not attempt.findings.is_approximate) and not reply.timed_out
         outcome: AppliedAttempt | Discard
-        if failure is not None and is_doubtful and policy.must_check(failure):
+        if failure is not None and needs_check and policy.must_check(failure):
             outcome = check_findings(attempt) or Discard(
                 DiscardReason.FAILURE, f"failed on {reply.device} ({reply.failure})"
             )

@@ -76,6 +76,8 @@ class Workspace:
         self._watched: set[bytes] = set()
         self._held: dict[bytes, int] = {}
         self._guards = self._copied_bytes = 0
+        self._copied: dict[bytes, int] = {}
+        """The sizes of the unnamed files that were copied at once; `_copied_bytes` is their sum."""
         self._created_ns = self._began_ns = time.time_ns()
 
     @cached_property
@@ -105,12 +107,8 @@ class Workspace:
         self.folder.rename(parked := self.private / "parked")
         remove_tree(self.root)
         self._parents = ParentFolders(self.root, lineage, parked, source, self.recording)
-        self.folder, self._lineage, self._source, self._is_watching = (
-            self._parents.folder,
-            lineage,
-            source,
-            is_validated,
-        )
+        self.folder, self._lineage = self._parents.folder, lineage
+        self._source, self._is_watching = source, is_validated
 
     def read_layers(self, layers: Sequence[StoredContent]) -> list[Entries]:
         """Decode stored layers. Raises OSError and ValueError."""
@@ -308,7 +306,8 @@ class Workspace:
             if status.st_size > _CHUNK_BYTES and clone_file(original.fileno(), file):
                 digest = digest_of(file.read_bytes()) if status.st_size <= DIGESTED_BYTES_MAX else b""
             else:
-                self._copied_bytes += 0 if is_named else status.st_size
+                self._copied[path] = 0 if is_named else status.st_size
+                self._copied_bytes += self._copied[path]
                 if self._copied_bytes > COPIED_BYTES_MAX:
                     raise NotPortableError("works in a folder that is too large to copy")
                 with file.open("xb") as copy:
@@ -351,14 +350,17 @@ class Workspace:
         """Delete paths. Parents go first, so that nothing is deleted through a folder that became a link."""
         has_folders = False
         for path in sorted(paths):
-            laid = self._placed.pop(path, None)
+            laid = self._forget(path)
             has_folders |= laid is not None and laid.entry.kind is EntryKind.FOLDER
-            self._placeholders.release(path)
             remove_tree(self.folder / os.fsdecode(path))
         for path in sorted(self._placed) if has_folders else ():
             if b"/" in path and path.rpartition(b"/")[0] not in self._placed:
-                self._placeholders.release(path)
-                del self._placed[path]
+                self._forget(path)
+
+    def _forget(self, path: bytes) -> LaidOut | None:
+        self._placeholders.release(path)
+        self._copied_bytes -= self._copied.pop(path, 0)
+        return self._placed.pop(path, None)
 
 
 def _fits(laid: LaidOut, wanted: PathEntry | None) -> bool:

@@ -139,7 +139,7 @@ def run(
         list[Path] | None,
         Option(metavar="FOLDER", help="Folder that activities may read and write; by default the current one."),
     ] = None,
-    time_limit: Annotated[str, Option(metavar="TIME", help="Time limit for one item: 90, 10min.")] = "",
+    time_limit: Annotated[str, Option(metavar="S", help="Time limit for one item, in seconds or as 10min.")] = "",
     memory_limit: Annotated[str, Option(metavar="SIZE", help="Memory limit for one worker process: 2GiB.")] = "",
     queue: JobOptions = NO_OPTIONS,
     show_help: Annotated[

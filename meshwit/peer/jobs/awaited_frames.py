@@ -34,6 +34,8 @@ def resume_in_background(home: Path) -> None:
     if any((home / FOLDER).glob("*.json")):
         subprocess.Popen(
             [sys.executable, "-m", "meshwit", "render"],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
             **SYSTEM.python_options(os.environ | {"MESHWIT_HOME": str(home)}),
-        )  # fmt: skip
+        )

@@ -13,7 +13,7 @@ LOSSES_MAX: Final = 3
 FINAL_KINDS: Final = frozenset({"killed", "unloadable", "unencodable"})
 """Error kinds that a retry would only repeat."""
 DISCARDED: Final = "discarded"
-"""The error kind of a program's attempt that does not count. Whoever reports it also limits the repeats."""
+"""The error kind of a program's attempt that does not count. `RepeatPolicy` limits the repeats."""
 
 
 class Retries:
