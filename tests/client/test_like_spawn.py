@@ -56,7 +56,7 @@ class Circle(shapes.Shape):
     pass
 
 def formats():
-    return host.FORMATS, "unrelated" in sys.modules, sys.patched
+    return host.FORMATS, "unrelated" in sys.modules, "own" in sys.modules
 
 with meshwit.Executor() as executor:
     print(executor.submit(formats).result(), used.LEVEL + unrelated.LEVEL, executor.submit(shapes.count).result())
@@ -67,10 +67,11 @@ def test_imports_and_classes_of_the_main_file_have_their_effects(run, tmp_path):
     (packages := tmp_path / "site-packages").mkdir()
     for name, code in PLUGINS.items():
         (packages / f"{name}.py").write_text(code)
-    (tmp_path / "own.py").write_text("import sys\nsys.patched = True")
+    (tmp_path / "own.py").write_text("with open(__file__ + '.log', 'a') as log: log.write('ran')")
     (tmp_path / "shapes.py").write_text("class Shape: pass\ndef count(): return len(Shape.__subclasses__())")
     (tmp_path / "p.py").write_text(IMPORTING)
-    assert run(str(tmp_path / "p.py"), str(packages)).stdout == "(['unused', 'used'], False, True) 3 1\n"
+    assert run(str(tmp_path / "p.py"), str(packages)).stdout == "(['unused', 'used'], False, False) 3 1\n"
+    assert (tmp_path / "own.py.log").read_text() == "ran"
 
 
 HINTS = """

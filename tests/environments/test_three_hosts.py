@@ -148,6 +148,13 @@ def read():
     assert done.stdout == "read\n"
 
 
+def test_a_package_that_only_the_main_file_uses_is_not_required(lab, caller):
+    install(caller.packages, "driver", "7.0.1")
+    (caller.packages / "charts.py").write_text("import driver\ndef show(): return 'shown'")
+    done = caller.run('import driver, charts\nprint(on("d1", lambda: driver.__version__), charts.show())')
+    assert (done.stdout, done.stderr) == ("7.0 shown\n", "")
+
+
 PROBES = {
     "an import": "try:\n    import extra\nexcept Exception:\n    extra = None\nfound = lambda: bool(extra)",
     "an import in a call": "def found():\n    try: return bool(__import__('extra'))\n    except ImportError: return 0",

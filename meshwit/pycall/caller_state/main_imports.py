@@ -1,7 +1,8 @@
 """Finds the imports of the main file that may have effects, such as `import hdf5plugin`.
 
 Workers do not rerun the main file. Importing all its packages would delay every process by seconds, so they import
-only two kinds: modules whose names the file never uses, and small packages that build on one that a task has loaded.
+only two kinds: those whose names the file never uses, and small ones that build on a package that a task has loaded.
+The program's own modules never count: they may be scripts, and running one again may overwrite its files.
 """
 
 from __future__ import annotations
@@ -109,8 +110,7 @@ def _describe(name: str, imported: Mapping[str, bool]) -> MainImport:
     package, is_unused, loaded = name.partition(".")[0], imported[name], sys.modules.copy()
     modules = [module for key, module in loaded.items() if key == name or key.startswith(f"{name}.")]
     size = sum(key.partition(".")[0] == package for key in loaded)
-    is_installed = is_installed_module(loaded.get(name))
-    if not is_unused and (size > PLUGIN_MODULES_MAX or not is_installed):
+    if not is_installed_module(loaded.get(name)) or (size > PLUGIN_MODULES_MAX and not is_unused):
         return MainImport(name)
     values = (
         value for module in modules[:PLUGIN_MODULES_MAX] for value in list(getattr(module, "__dict__", {}).values())
@@ -118,7 +118,7 @@ def _describe(name: str, imported: Mapping[str, bool]) -> MainImport:
     origins = set(map(origin_of, values)) - _BASIC - {package}
     programs = {module.partition(".")[0] for module in imported}
     extends = sorted(origin for origin in origins & programs if is_installed_module(loaded.get(origin)))
-    if is_unused and size > PLUGIN_MODULES_MAX and is_installed:  # as `sklearn.experimental.enable_iterative_imputer`
+    if size > PLUGIN_MODULES_MAX:  # as `sklearn.experimental.enable_iterative_imputer`
         return MainImport(name, tuple([package] if "." in name else extends))
     return MainImport(name, tuple(extends), is_unused)
 

@@ -45,14 +45,14 @@ class ImportEffects:
         return call
 
     def _run(self) -> None:
-        """Import what is due. A package that extends a loaded one is required, so this raises its errors."""
+        """Import what is due, and raise the errors of required modules."""
         self._depth += 1
         try:
             while module := next(filter(self._is_due, self._pending), ""):
-                if sys.modules.keys() & self._pending[module][0]:
+                if self._is_required(module):
                     importlib.import_module(module)
                 else:
-                    _import_unused(module)
+                    _import_optional(module)
                 del self._pending[module]
             self._are_due = False
         except BaseException:
@@ -63,7 +63,13 @@ class ImportEffects:
 
     def _is_due(self, module: str) -> bool:
         extends, is_unused = self._pending[module]
-        return any(name in sys.modules for name in extends) or (is_unused and is_installed(module.partition(".")[0]))
+        is_wanted = is_unused or any(name in sys.modules for name in extends)
+        return self._is_required(module) or (is_wanted and is_installed(module.partition(".")[0]))
+
+    def _is_required(self, module: str) -> bool:
+        """True for a plugin of a loaded package. A module whose name the file uses may be there only for that use."""
+        extends, is_unused = self._pending[module]
+        return is_unused and any(name in sys.modules for name in extends)
 
     @contextlib.contextmanager
     def _loading(self, _: ModuleType) -> Iterator[None]:
@@ -76,7 +82,7 @@ class ImportEffects:
             self._run()
 
 
-def _import_unused(module: str) -> None:
+def _import_optional(module: str) -> None:
     try:
         importlib.import_module(module)
     except Exception as reason:  # e.g. it needs a screen
