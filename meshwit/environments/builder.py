@@ -17,7 +17,7 @@ from meshwit.environments.descriptions import BuildError, PackagePin
 from meshwit.environments.indexes import pip_indexes, public_address, uv_indexes
 from meshwit.environments.installer import DISK_FULL, run_uv
 from meshwit.environments.inventory import Inventory
-from meshwit.environments.recipes import EnvironmentRecipe, wheel_name
+from meshwit.environments.recipes import EnvironmentRecipe, package_names, wheel_name
 from meshwit.environments.repacking import link_file, link_package
 from meshwit.environments.store import EnvironmentLease, EnvironmentStore, remove_environment
 from meshwit.model.display_text import count_text
@@ -133,7 +133,7 @@ class _Build:
         if private := [each for each in pins if each.is_private]:
             raise BuildError(f"the caller's copy of {_listed(private)} is unusable here, and is not from an index")
         if pins or recipe.unpinned:
-            self._choose_indexes(_listed(pins) or _abridged(recipe.unpinned))
+            self._choose_indexes(pins)
         (self._scratch / "pins.txt").write_text("\n".join(_exact([*recipe.pins, *recipe.inherited])), encoding="utf-8")
         if pins:  # with dependencies, since the wheels for this platform may have others
             self._report(f"downloading {_listed(pins)}")
@@ -145,13 +145,16 @@ class _Build:
             except BuildError:  # what a script declares outranks what the caller happens to have
                 await self._install(recipe.unpinned, "--only-binary=:all:")
 
-    def _choose_indexes(self, packages: str) -> None:
-        """Use all indexes of the caller, since another one may have an unrelated package of the same name."""
-        for_pip = {public_address(url): url for url in pip_indexes()}
-        further = sorted(set(self._recipe.indexes).difference(map(public_address, uv_indexes())))
-        if lacking := [address for address in further if address not in for_pip]:
+    def _choose_indexes(self, pins: Sequence[PackagePin]) -> None:
+        """Use the caller's indexes that may have these packages, since another may have unrelated ones of that name."""
+        recipe, wanted = self._recipe, package_names(pins, self._recipe.unpinned)
+        unrelated = {address for address, names in recipe.index_packages if wanted.isdisjoint(names)}
+        known = {public_address(url): url for url in (*pip_indexes(), *uv_indexes(explicit=True))}
+        further = sorted(set(recipe.indexes).difference(unrelated, map(public_address, uv_indexes())))
+        if lacking := [address for address in further if address not in known]:
+            packages = _listed(pins) or _abridged(recipe.unpinned)
             raise BuildError(f"{packages} may come from the caller's index {lacking[0]}, which is not configured here")
-        self._indexes = [for_pip[address] for address in further]
+        self._indexes = [known[address] for address in further]
 
     async def _install(self, requirements: Sequence[str], *options: str) -> None:
         (self._scratch / "wanted.txt").write_text("\n".join(requirements), encoding="utf-8")

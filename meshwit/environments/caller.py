@@ -12,7 +12,7 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 
 from meshwit.environments.descriptions import THIS_PYTHON, CallerPython, DeclaredNeeds, PackagePin
-from meshwit.environments.indexes import configured_indexes
+from meshwit.environments.indexes import configured_indexes, index_packages
 from meshwit.environments.script_metadata import read_metadata
 from meshwit.lazy import lazy_module
 
@@ -43,7 +43,8 @@ def describe_caller(
         sends_bytecode=sends_bytecode,
         loaded=loaded,
         plugins=plugins,
-        indexes=_indexes(),
+        indexes=_indexes()[0],
+        index_packages=_indexes()[1],
     )
 
 
@@ -123,8 +124,10 @@ def _read_metadata(folders: tuple[str, ...], name: str) -> Iterator[tuple[str, s
 
 
 @cache
-def _indexes() -> tuple[str, ...]:
-    return configured_indexes(Path(sys.prefix).parent if sys.prefix != sys.base_prefix else None)
+def _indexes() -> tuple[tuple[str, ...], dict[str, tuple[str, ...]]]:
+    project = Path(sys.prefix).parent if sys.prefix != sys.base_prefix else None
+    indexes = configured_indexes(project)
+    return indexes, index_packages(project) if indexes else {}
 
 
 def _own_values(module: ModuleType) -> list[object]:

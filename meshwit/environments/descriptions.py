@@ -50,6 +50,7 @@ class CallerPython(msgspec.Struct, frozen=True):
         loaded: those of the available modules that it has imported.
         plugins: those of the loaded modules that provide entry points, by group.
         indexes: its package indexes other than PyPI.
+        index_packages: all that an index can provide, where that is known.
     """
 
     version: _Word
@@ -63,6 +64,7 @@ class CallerPython(msgspec.Struct, frozen=True):
     loaded: tuple[str, ...] = ()
     plugins: dict[str, tuple[str, ...]] = {}
     indexes: tuple[str, ...] = ()
+    index_packages: dict[str, tuple[str, ...]] = {}
 
 
 class PackagePin(msgspec.Struct, frozen=True):

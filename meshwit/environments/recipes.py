@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import sys
 from collections.abc import Iterable
 from functools import cache
@@ -18,6 +19,7 @@ from packaging import tags
 from packaging.markers import default_environment
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
+from packaging.utils import canonicalize_name
 
 import meshwit
 from meshwit.environments.caller import package_folders
@@ -34,6 +36,7 @@ class EnvironmentRecipe(msgspec.Struct, frozen=True):
         layers: folders that are searched after its own packages; they provide the `inherited` ones.
         runtime: the folder of the peer's meshwit, which its worker processes must run too.
         indexes: the caller's, which downloads must use too.
+        index_packages: for some of them, the only packages of this recipe that they can provide.
     """
 
     python: str
@@ -44,6 +47,7 @@ class EnvironmentRecipe(msgspec.Struct, frozen=True):
     inherited: tuple[PackagePin, ...] = ()
     runtime: str = meshwit.__path__[0]
     indexes: tuple[str, ...] = ()
+    index_packages: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
     @property
     def key(self) -> str:
@@ -86,7 +90,17 @@ def recipe_for(
     if not is_local:
         needed = msgspec.structs.replace(needed, pins=_choose_variant(needed.pins, has_gpu=has_gpu))
     recipe = _choose_packages(caller, needed, is_local=is_local)
-    return recipe and msgspec.structs.replace(recipe, indexes=caller.indexes)
+    if recipe is None:
+        return None
+    names = package_names(recipe.pins, recipe.unpinned)
+    limits = [(address, tuple(sorted(names & set(known)))) for address, known in sorted(caller.index_packages.items())]
+    return msgspec.structs.replace(recipe, indexes=caller.indexes, index_packages=tuple(limits))
+
+
+def package_names(pins: Iterable[PackagePin], requirements: Iterable[str]) -> set[str]:
+    """In canonical form."""
+    names = [*(pin.name for pin in pins), *(re.split(r"[^\w.-]", text.strip())[0] for text in requirements)]
+    return set(map(canonicalize_name, names))
 
 
 def _choose_variant(pins: tuple[PackagePin, ...], *, has_gpu: bool) -> tuple[PackagePin, ...]:

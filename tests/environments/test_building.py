@@ -16,7 +16,7 @@ import pytest
 from meshwit.environments.builder import provide
 from meshwit.environments.caller import package_folders
 from meshwit.environments.descriptions import THIS_PYTHON, BuildError, CallerPython, DeclaredNeeds, PinQuery
-from meshwit.environments.indexes import configured_indexes
+from meshwit.environments.indexes import configured_indexes, index_packages
 from meshwit.environments.inventory import Inventory
 from meshwit.environments.recipes import EnvironmentRecipe, recipe_for
 from meshwit.environments.repacking import write_wheel
@@ -120,6 +120,36 @@ def test_a_download_uses_the_indexes_of_the_caller(lab, monkeypatch):
         lab.build(recipe=recipe)
     monkeypatch.setenv("PIP_EXTRA_INDEX_URL", private.as_uri())
     assert versions(lab.build(recipe=recipe), "inhouse") == ["1.0"]
+
+
+LIMITED = {
+    "folder": '[[tool.uv.index]]\nurl = "{folder}"',
+    "uv": '[[tool.uv.index]]\nname = "a"\nurl = "{url}"\nexplicit = true\n'
+    '[tool.uv.sources]\nIn_House = [{{index = "a"}}]',
+    "poetry": '[[tool.poetry.source]]\nname = "a"\nurl = "{url}"\npriority = "explicit"\n'
+    '[tool.poetry.group.dev.dependencies]\nin-house = {{source = "a"}}',
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", LIMITED)
+def test_an_index_counts_only_for_the_packages_that_it_can_provide(lab, kind):
+    publish(private := lab.folder / "private", "in_house", "1.0")
+    for name in ("in_house", "common"):
+        install(lab.packages, name, "1.0", tag=FOREIGN)
+        publish(lab.index, name, "1.0")
+    settings = LIMITED[kind].format(folder=private.as_uri(), url="https://lab.example/private")
+    (lab.folder / "pyproject.toml").write_text(settings)
+    found = {"indexes": configured_indexes(lab.packages), "index_packages": index_packages(lab.packages)}
+    common, in_house = (
+        recipe_for(
+            msgspec.structs.replace(CALLER, **found), Inventory([lab.packages]).pinned([name], [], {}), is_local=False
+        )
+        for name in ("common", "in_house")
+    )
+    assert versions(lab.build(recipe=common), "common") == ["1.0"]
+    with pytest.raises(BuildError, match="private, which is not configured here"):
+        lab.build(recipe=in_house)
 
 
 def test_the_address_of_an_index_has_no_credentials(monkeypatch):
