@@ -9,6 +9,7 @@ import contextlib
 import hashlib
 import os
 import platform
+import re
 import stat
 import tempfile
 from collections.abc import Mapping
@@ -19,12 +20,15 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
-from meshwit.workspace.folder_listing import LISTED_MAX, FolderListing
+from meshwit.workspace.folder_listing import FolderListing
 
 _psutil = lazy_module("psutil")
 
 CLOCK_SLACK_NS: Final = 2 * 10**9
 """File times lag behind the clock, by up to two seconds on FAT."""
+_UNCHANGED_MAX: Final = 1000
+"""A folder with more children does not list its unchanged ones, so the asking device checks those that it has."""
+_OF_TOOLS: Final = re.compile(r"\.(git|hg|svn|jj|meshwit.*)")
 UserFolder: TypeAlias = Literal["", "home", "temporary"]
 
 
@@ -97,33 +101,33 @@ def locate_for_caller(query: Locate, environment: Mapping[str, str]) -> list[Loc
 
 
 def recent_entries(folder: Path, since_ns: int) -> Entries:
-    """The files and folders that changed since a time, without contents or hidden entries. Raises OSError.
+    """The files and folders that changed since a time, without contents. Raises OSError.
 
-    The other children of such a folder are `OMITTED`, so that deletions show. The top folder is `.`.
+    The other children of such a folder are `OMITTED`, so that deletions show. The top folder is `.`. Hidden entries
+    may hold secrets, so they count only if they were certainly written since, and never those of version control.
     """
     listing, entries = FolderListing(folder), Entries()
-    waiting, listed = [(".", folder.stat())], 0
-    for parent, parent_status in waiting:
+    waiting = [(".", folder.stat(), False)]
+    for parent, parent_status, is_in_hidden in waiting:
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             children = listing.children(parent)
-            if is_changed := _is_recent(parent_status, since_ns):
+            if is_changed := _is_recent(parent_status, since_ns, is_hidden=is_in_hidden):
                 entries[os.fsencode(parent)] = PathEntry(EntryKind.FOLDER, mode=parent_status.st_mode & 0o777)
             for path, status in children.items():
-                is_visible = not os.path.basename(path).startswith(".")
-                if is_visible and stat.S_ISREG(status.st_mode) and _is_recent(status, since_ns):
+                name = os.path.basename(path)
+                is_hidden, is_shared = is_in_hidden or name.startswith("."), not _OF_TOOLS.fullmatch(name)
+                if is_shared and stat.S_ISREG(status.st_mode) and _is_recent(status, since_ns, is_hidden=is_hidden):
                     version = status.st_mode & 0o777, status.st_size, status.st_mtime_ns
                     entries[os.fsencode(path)] = PathEntry(EntryKind.FILE, None, *version)
-                elif is_changed:
+                elif is_changed and len(children) <= _UNCHANGED_MAX:
                     entries[os.fsencode(path)] = PathEntry(EntryKind.OMITTED)
-                if is_visible and stat.S_ISDIR(status.st_mode) and not (folder / path / "pyvenv.cfg").exists():
-                    waiting.append((path, status))
-            if (listed := listed + len(children)) > LISTED_MAX:
-                break
+                if is_shared and stat.S_ISDIR(status.st_mode) and not (folder / path / "pyvenv.cfg").exists():
+                    waiting.append((path, status, is_hidden))
     return entries
 
 
-def _is_recent(status: os.stat_result, since_ns: int) -> bool:
-    return max(status.st_mtime_ns, status.st_ctime_ns) >= since_ns - CLOCK_SLACK_NS
+def _is_recent(status: os.stat_result, since_ns: int, *, is_hidden: bool) -> bool:
+    return max(status.st_mtime_ns, status.st_ctime_ns) >= since_ns - (0 if is_hidden else CLOCK_SLACK_NS)
 
 
 def _boot_time() -> int:

@@ -148,6 +148,58 @@ def test_a_barrier_orders_files_as_under_torchrun(elsewhere):
     assert set(elsewhere.files()) == {"t.py", "best.pt"}
 
 
+COLLECTIVES = """
+import os, socket, time
+def connect():
+    address = os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"])
+    while os.environ["RANK"] == "1":
+        try:
+            return socket.create_connection(address)
+        except OSError:
+            time.sleep(0.1)
+    return socket.create_server(address).accept()[0]
+link = connect()
+def barrier():
+    link.sendall(b"x"), link.recv(1)
+"""
+ROUNDS = """
+import os, pathlib
+from torch.distributed.distributed_c10d import barrier
+rank, file = int(os.environ["RANK"]), pathlib.Path(os.environ["WRITTEN"])
+file.parent.mkdir(exist_ok=True, parents=True)
+{first}
+barrier(), barrier()
+for epoch in range(4):
+    if rank == epoch % 2:
+        file.write_text(f"epoch {{epoch}}")
+    barrier()
+    assert file.read_text() == f"epoch {{epoch}}"
+    barrier()
+assert rank == 0 or not os.path.exists(".s" + "ecret")
+"""
+
+
+@pytest.mark.parametrize(
+    ("name", "first", "others", "conflicts"),
+    [
+        ("state", "file.write_text('start')", 0, []),
+        ("state", "barrier(); file.write_text(str(rank))", 0, None),
+        (".done", "", 0, []),
+        (".cache/run/best", "", 0, []),
+        ("out/run/best", "", 100_100, []),
+    ],
+)
+def test_every_file_is_current_after_a_barrier(elsewhere, name, first, others, conflicts):
+    elsewhere("mkdir -p torch/distributed data; touch torch/{,distributed/}__init__.py .secret")
+    elsewhere(f"cd data; seq {others} | xargs -r touch; sleep {3 * bool(others)}")
+    (elsewhere.folder / "torch/distributed/distributed_c10d.py").write_text(COLLECTIVES)
+    (elsewhere.folder / "t.py").write_text(ROUNDS.format(first=first))
+    assert "1 on d0, 1 on d1" in elsewhere(f"WRITTEN={name} meshwit train t.py").stderr
+    assert (elsewhere.folder / name).read_text() == "epoch 3"
+    saved = [file.read_text() for file in elsewhere.folder.glob("*.conflict-*")]
+    assert saved in ([[], ["1"]] if conflicts is None else [conflicts])
+
+
 def test_each_declared_gpu_gets_a_process(tmp_path):
     require_netlab()
     with own_devices(1, tmp_path, "--slots", "4", "--resource", "gpu=3") as (device,):

@@ -9,6 +9,7 @@ import shutil
 import stat
 from collections.abc import Callable, Container
 from pathlib import Path
+from typing import Final
 
 from meshwit.blob import BlobSource
 from meshwit.programs.call_queries import ListRecent
@@ -20,6 +21,8 @@ from meshwit.workspace.paths import CACHE_FOLDER, below, parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]
+_COMMITS_MAX: Final = 3
+"""Attempts in one round. Each refusal reveals a file that another device has just written."""
 
 
 class FolderSync:
@@ -35,7 +38,10 @@ class FolderSync:
             path: PathEntry(each.kind, b"", *each.version[1:]) for path, each in workspace.entries().items()
         }
         self._sent = self._stamps()
-        self._contested: set[bytes] = set()
+        self._contested: dict[bytes, tuple[_Stamp | None, object]] = {}
+        """What both sides have changed, with this device's stamp and the caller's version when they last differed."""
+        self._superseded: set[bytes] = set()
+        self._conflicts: list[str] = []
 
     def append(self, path: bytes, data: bytes) -> None:
         """Append to a file in an existing folder of the caller."""
@@ -44,16 +50,24 @@ class FolderSync:
 
     def send(self, open_files: Callable[[], Container[str]], *, is_last: bool = False) -> list[str]:
         """Send changed files unless they are being written. Conflicts wait for the last call, which returns them."""
+        for _ in range(_COMMITS_MAX):
+            if self._try_sending(open_files, is_last=is_last):
+                break
+        return self._conflicts if is_last else []
+
+    def _try_sending(self, open_files: Callable[[], Container[str]], *, is_last: bool) -> bool:
         stamps, packer = self._stamps(), ContentPacker(self._store)
-        changed = {path for path, _ in stamps.items() ^ self._sent.items()} - (set() if is_last else self._contested)
+        changed = {path for path, _ in stamps.items() ^ self._sent.items()}
+        self._contested = {path: sides for path, sides in self._contested.items() if path in changed}
         if not changed:
-            return []
+            return True
         current = self._access.ask(Describe(paths=list(changed), is_bulk=True)).entries
         self._at_home |= {path: each for path, each in current.items() if each.kind is EntryKind.FOLDER}
-        self._contested |= {
-            each for each in changed if current.get(each, _ABSENT).version != self._at_home.get(each, _ABSENT).version
-        }
-        changed -= set() if is_last else self._contested
+        for path in sorted(changed):
+            if (entry := current.get(path, _ABSENT)).version == self._at_home.get(path, _ABSENT).version:
+                self._contested.pop(path, None)
+            elif self._settle(path, entry, open_files) or not is_last:
+                changed.remove(path)
         changes: Entries = {}
         for path in changed & stamps.keys():
             with contextlib.suppress(FileNotFoundError):
@@ -62,18 +76,65 @@ class FolderSync:
         if changes or is_last:  # an old checkpoint stays until something newer has arrived
             changes |= dict.fromkeys(changed - stamps.keys(), _ABSENT)
         if not changes:
-            return []
+            return True
         seen = {each: self._at_home.get(each, _ABSENT) for path in changes for each in (*parents(path), path)}
         try:
             answer = self._access.ask(Commit(changes, seen, os.getpid(), self._label if is_last else None))
         except ValueError:
             if is_last:
                 raise
-            return []  # another device was faster, which the next call finds
+            return False
         self._at_home |= self._access.ask(Describe(paths=list(changes), is_bulk=True)).entries
         self._sent = {path: each for path, each in self._sent.items() if path not in changes}
         self._sent |= {path: stamps[path] for path in changes.keys() & stamps.keys()}
-        return answer.conflicts
+        self._conflicts += answer.conflicts
+        return True
+
+    def _settle(self, path: bytes, entry: PathEntry, open_files: Callable[[], Container[str]]) -> bool:
+        """Try to end a conflict: both sides may be equal, or the caller's file may have been written again since.
+
+        In that case this device's version is saved under another name, but only once: if all ranks keep writing one
+        checkpoint, the copies would fill the disk.
+        """
+        file = below(self._workspace.folder, path)
+        stamp, earlier = _stamp_of(file), self._contested.get(path)
+        if earlier == (stamp, entry.version) or (stamp and str(file) in open_files()):
+            return False
+        if stamp is None and entry.kind is EntryKind.ABSENT:
+            self._sent.pop(path, None)
+            self._at_home[path] = entry
+            return True
+        self._contested[path] = stamp, entry.version
+        if stamp is None or entry.kind is not EntryKind.FILE:
+            return False
+        with contextlib.suppress(FileNotFoundError, ValueError):  # one side is changing
+            if entry.size == stamp[0] and self._is_equal(file, read := self._read(path, entry)):
+                self._sent[path], self._at_home[path] = stamp, PathEntry(read.kind, b"", *read.version[1:])
+            elif earlier and earlier[0] == stamp and path not in self._superseded:
+                if (own := self._complete_file(path, ContentPacker(self._store), open_files)) is None:
+                    return False
+                seen = {step: self._at_home.get(step, _ABSENT) for step in (*parents(path), path)}
+                self._conflicts += self._access.ask(Commit({path: own}, seen, os.getpid(), self._label)).conflicts
+                self._superseded.add(path)
+                self._sent[path] = stamp
+                self._take(path, self._read(path, entry), open_files)
+            else:
+                return False
+            del self._contested[path]
+            return True
+        return False
+
+    def _read(self, path: bytes, entry: PathEntry) -> PathEntry:
+        return self._access.ask(Read({path: entry})).entries[path]
+
+    def _is_equal(self, file: Path, entry: PathEntry) -> bool:
+        if entry.kind is not EntryKind.FILE or entry.content is None:
+            return False
+        with open_content(entry.content, self._store) as other, file.open("rb") as own:
+            while chunk := other.read(1 << 20):
+                if own.read(len(chunk)) != chunk:
+                    return False
+            return not own.read(1)
 
     def receive(self, since_ns: int, open_files: Callable[[], Container[str]]) -> None:
         """Take over what has changed in the caller's folder since a time, except files that have changed here too."""
@@ -91,8 +152,11 @@ class FolderSync:
             if entry.kind is EntryKind.FOLDER:
                 file.mkdir(parents=True, exist_ok=True)
                 self._at_home[path] = entry
-            elif _stamp_of(file) == self._sent.get(path):
-                self._take(path, self._access.ask(Read({path: entry})).entries[path], open_files)
+            elif _stamp_of(file) != self._sent.get(path):
+                self._settle(path, entry, open_files)
+            else:
+                with contextlib.suppress(ValueError):  # it is changing, so the next round gets it
+                    self._take(path, self._read(path, entry), open_files)
 
     def _take(self, path: bytes, entry: PathEntry, open_files: Callable[[], Container[str]]) -> None:
         file, copy = below(self._workspace.folder, path), self._workspace.private / "incoming"

@@ -106,7 +106,7 @@ def _exchange(sync: FolderSync, ranks: RankSet, actions: bytes) -> None:
     if barrier_hook.SEND in actions:
         sync.send(_files_being_written)
     if barrier_hook.RECEIVE in actions and ranks.since_ns:
-        with contextlib.suppress(ValueError):  # a file is changing, so the next round gets it
+        with contextlib.suppress(ValueError):  # an older peer does not list its folder
             sync.receive(ranks.since_ns, _files_being_written)
 
 
