@@ -1,4 +1,4 @@
-"""Pass a command's environment to its job: unchanged on this device, and without the caller's paths on others."""
+"""Pass a command's environment to its job: unchanged on this device, and without its tools' paths on others."""
 
 from __future__ import annotations
 
@@ -29,6 +29,18 @@ _OF_WINDOWS: Final = lazy_pattern(
 _OF_THE_SESSION: Final = lazy_pattern(
     r"PATH|HOME|PWD|OLDPWD|SHELL|TMPDIR|TEMP|TMP|_|VIRTUAL_ENV\w*|_?CONDA\w*|(MESHWIT|XDG|SSH)_\w+|XAUTHORITY"
 )
+_OF_TOOLS: Final = lazy_pattern(
+    r"(HF|HUGGINGFACE|TRANSFORMERS|SENTENCE_TRANSFORMERS|TORCH\w*|TRITON|KERAS|NUMBA|NLTK|JOBLIB|JUPYTER|IPYTHON|UV|"
+    r"PIP|PIPX|POETRY|PYENV|PIXI|MAMBA|CUDA|CUDNN|ROCM|HIP|VULKAN|VK|JAVA|JDK|JRE|MAVEN|M2|GRADLE|ANDROID|SPARK|"
+    r"HADOOP|SDKMAN|DOTNET|CARGO|RUSTUP|NVM|NODE|NPM|npm|PNPM|BUN|VOLTA|GEM|RBENV|ASDF|MISE|HOMEBREW|NIX|SNAP|CMAKE|"
+    r"PKG_CONFIG|VCPKG|CCACHE|SSL|OPENSSL|GDAL|PROJ|TESSDATA|MAGICK|FONTCONFIG|PLAYWRIGHT|QT|GTK|GDK|GIO|DBUS|"
+    r"VSCODE|LMOD|LD|DYLD)_\w+|"
+    r"PYTHON(PATH|HOME|STARTUP|USERBASE|PYCACHEPREFIX)|R_(HOME|LIBS\w*)|JULIA_DEPOT_PATH|PERL5LIB|GO(ROOT|PATH|BIN)|"
+    r"(GO|GOMOD)CACHE|(CLASS|MAN|INFO|MODULE|LOC|C|F|LIBRARY_|\w+_INCLUDE_)PATH|(MPLCONFIG|IPYTHON|ZDOT)DIR|MKLROOT|"
+    r"SDKROOT|DEVELOPER_DIR|MPI_HOME|\w+_(CA_BUNDLE|ASKPASS)|GIT_(EXEC_PATH|SSL_\w+|EDITOR)|CC|CXX|FC|BASH_ENV|ENV|"
+    r"EDITOR|VISUAL|PAGER|BROWSER|MAIL|DISPLAY|TERMINFO\w*|TZDIR|TMUX|ZSH|HISTFILE|PREFIX"
+)
+"""Variables that locate a device's programs, libraries and caches. Tools have a default for them on every device."""
 _WINDOWS_PATH: Final = lazy_pattern(r"[A-Za-z]:(\\|/(?!/))|\\\\[\w.?$-]+\\")
 _LIST_NAME: Final = lazy_pattern(r"(?i).*(PATH|DIRS|LIBS?\w*)")
 _TOP_FOLDERS: Final = lazy_pattern(
@@ -92,20 +104,32 @@ def current_environment() -> CallerEnvironment:
 def adopt_variables(own: Mapping[str, str], given: Mapping[str, str]) -> AdoptedVariables:
     """Overlay the variables of a caller on another device on this device's `own`.
 
-    A value with an absolute path, in the style of any system, is dropped if the path does not exist here or if this
-    device has its own value. The variables with which Windows describes a device are left out, and not reported.
+    A value with an absolute path, in the style of any system, is dropped if this device has its own value, or if the
+    path does not exist here and the variable `describes_device`. Any other may locate data: using a missing path fails,
+    whereas a program's default would silently give another result. The variables with which Windows describes a device
+    are left out, and not reported.
     """
     is_from_windows = given.get("OS") == "Windows_NT"
     variables, dropped = dict(own), {}
     for name, value in given.items():
         if own.get(name) == value or (is_from_windows and _OF_WINDOWS.fullmatch(name)):
             continue
-        paths = [part for part in _list_parts(name, value) if _is_absolute_path(part)]
-        if paths and (name in own or not all(map(_exists_here, paths))):
+        has_path = any(map(_is_absolute_path, _list_parts(name, value)))
+        if (has_path and name in own) or (describes_device(name) and has_missing_path(name, value)):
             dropped[name] = value
         else:
             variables[name] = value
     return AdoptedVariables(variables, dropped)
+
+
+def has_missing_path(name: str, value: str) -> bool:
+    """True if a variable holds an absolute path that does not exist on this device."""
+    return any(_is_absolute_path(part) and not _exists_here(part) for part in _list_parts(name, value))
+
+
+def describes_device(name: str) -> bool:
+    """True if a variable is known to belong to a session or a tool, rather than to the user's program."""
+    return any(pattern.fullmatch(name) for pattern in (_OF_THE_SESSION, _OF_TOOLS, _OF_WINDOWS))
 
 
 def folder_variables(variables: Mapping[str, str], folder: Path) -> dict[str, list[str]]:

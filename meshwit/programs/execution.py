@@ -21,7 +21,7 @@ from meshwit.programs.home_copy import HomeCopy
 from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.process import run_process, shell_arguments
-from meshwit.programs.run_host import RunHost, adapt_variables, check_device, rebase_variables
+from meshwit.programs.run_host import RunHost, adapt_variables, check_device, check_variables, rebase_variables
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.workspace.copies import KeptWorkspace, Workspace
 from meshwit.workspace.copy_changes import replace_root
@@ -107,6 +107,7 @@ class _Execution:
 
     def _run_in_copy(self, workspace: Workspace) -> RunReply:
         request, stubs = self._request, _stubs_of(workspace.private)
+        check_variables(request, self._host, self._environment, workspace.folder)
         self._environment |= rebase_variables(request, self._host, self._environment, workspace.folder)
         if request.caller_programs and not self._host.is_home:
             with open_content(request.caller_programs, self._host.store) as names:

@@ -13,13 +13,14 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
-from meshwit.model.job_environment import IN_RUN_VARIABLE, adopt_variables
+from meshwit.model.job_environment import IN_RUN_VARIABLE, adopt_variables, has_missing_path
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import shell_arguments
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
 
 PROBE_VALID_S: Final = 30
+_SCRIPT_BYTES_MAX: Final = 256 * 1024
 _ASSIGNED: Final = re.compile(r"CUDA_VISIBLE_DEVICES|CUDA_DEVICE_ORDER")
 _THREAD_LIMIT: Final = re.compile(r"\w+_(NUM|MAX|MAXIMUM)_THREADS")
 _LOCALE: Final = re.compile(
@@ -104,6 +105,23 @@ def rebase_variables(request: RunRequest, host: RunHost, present: Mapping[str, s
         if list(map(Path, present.get(name, os.sep).split(os.pathsep))) != list(map(Path, paths)):
             rebased[name] = os.pathsep.join(path and str(copy / path) for path in paths)
     return rebased
+
+
+def check_variables(request: RunRequest, host: RunHost, variables: Mapping[str, str], copy: Path) -> None:
+    """Raise FileNotFoundError if a script of the run names a variable whose path this device lacks.
+
+    The script might take the missing folder for an empty one, or use a default.
+    """
+    handled = set(map(os.fsdecode, (*request.variables, *request.folder_variables)))
+    given = {} if host.is_home else host.variables
+    passed = {name: value for name, value in given.items() if variables.get(name) == value != os.environ.get(name)}
+    missing = [name for name, value in passed.items() if name not in handled and has_missing_path(name, value)]
+    files = (copy / os.fsdecode(path) for path in request.named if missing)
+    small = (file for file in files if os.path.isfile(file) and file.stat().st_size <= _SCRIPT_BYTES_MAX)
+    for code in (request.command, *map(Path.read_bytes, small)):
+        for name in missing:
+            if re.search(rb"\b%s\b" % re.escape(os.fsencode(name)), code):
+                raise FileNotFoundError(f"{passed[name]}, from the variable {name}, does not exist")
 
 
 def _is_from_windows(host: RunHost) -> bool:

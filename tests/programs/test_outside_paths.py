@@ -77,7 +77,23 @@ CALLERS = {
     "f = lambda n: os.path.exists(name)",
     "a result in the temporary folder": "f = lambda n: Path(tempfile.gettempdir(), f'result{n}').write_text('x')",
     "a result in the cache": "import numpy\nf = lambda n: numpy.save(Path.home() / f'.result{n}', [n])",
-    "a variable": "os.environ['DATA'] = os.getcwd()\nf = lambda n: os.environ.get('DATA') is None",
+    "a variable of a tool": "os.environ['HF_HOME'] = os.getcwd()\nf = lambda n: os.environ.get('HF_HOME') is None",
+    "a copied variable": "os.environ['IN'] = os.getcwd()\nf = lambda n: os.listdir(dict(os.environ).get('IN', '/'))",
+    "an array in a module": ONES
+    + """
+ones(Path.home() / ".cache/zarr/d")
+Path("conf.py").write_text("import os, zarr\\nSTORE = zarr.storage.LocalStore(os.path.expanduser('~/.cache/zarr/d'))")
+import conf
+f = lambda n: int(zarr.open(conf.STORE)[n].sum())
+""",
+    "an object with a computed path": ONES
+    + """
+ones(Path.home() / ".cache/mine")
+code = "class Settings: store = zarr.storage.LocalStore(os.path.expanduser('enim/ehcac./~'[::-1]))"
+Path("conf.py").write_text("import os, zarr\\n" + code)
+import conf
+f = lambda n: int(zarr.open(conf.Settings.store)[n].sum())
+""",
     "a virtual data set": """
         import h5py
         layout = h5py.VirtualLayout((8,), int)
@@ -114,6 +130,11 @@ OWN = {
         f = lambda n: dask.config.refresh()
     """,
     "a file that no device has": "import numpy\nf = lambda n: numpy.lib.npyio.DataSource().exists('/var/absent/.x')",
+    "a variable with a default": """
+        import subprocess
+        os.environ["DATA"] = os.getcwd()
+        f = lambda n: (os.environ.copy().get("DATA", "samples"), subprocess.getoutput("echo ${DATA:-samples}"))
+    """,
     "a variable of a package": "os.environ['SSL_CERT_FILE'] = os.path.abspath('p.py')\n"
     "f = lambda n: 'SSL_CERT_FILE' in dict(os.environ) and not os.path.exists(dict(os.environ)['SSL_CERT_FILE'])",
 }

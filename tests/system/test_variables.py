@@ -22,8 +22,11 @@ MISSING_LOCALE = {b"LANG": b"tlh_QO.UTF-8"}
     "value",
     ["/Users/anna/hf", "C:\\jdk", "d:/models", "\\\\nas\\share\\ca.pem", "/home/nobody-here/a:/usr", "lib;C:\\lib"],
 )
-def test_a_path_that_does_not_exist_here_is_dropped_and_reported(value):
-    assert adopt_variables({"A": "1"}, {"PLACE": value}) == ({"A": "1"}, {"PLACE": value})
+def test_a_path_that_does_not_exist_here_is_dropped_only_for_tools(value):
+    for name in ("HF_HOME", "JAVA_HOME", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "LD_LIBRARY_PATH", "XDG_CACHE_HOME"):
+        assert adopt_variables({"A": "1"}, {name: value}) == ({"A": "1"}, {name: value})
+    for name in ("REF", "DATA_HOME", "MODEL_PATH", "APP_CACHE_DIR"):
+        assert adopt_variables({}, {name: value}) == ({name: value}, {})
     assert adopt_variables({"PLACE": "own"}, {"PLACE": value}) == ({"PLACE": "own"}, {"PLACE": value})
 
 
@@ -101,6 +104,12 @@ def test_variables_and_locales_give_the_callers_results_on_another_host(tmp_path
         for search_path in ("$PWD/src", "src"):
             done = shell(f"{exports} PYTHONPATH={search_path}:$PYTHONPATH; each python -B main.py ::: 1")
             assert done.stdout == f"7 9 ./src/seed\n{os.environ.get('HF_HOME')}\n", done.stderr
+        (shell.folder / "ref.py").write_text("import os; print(os.listdir(os.environ.get('REF', 'src')))")
+        shell("mkdir ../ref; touch ../ref/genome")
+        anywhere = "export REF=$(realpath ../ref); meshwit each 'sleep 0.3; python ref.py; : {}' ::: 1 2 3 4 5 6 7 8"
+        assert shell(anywhere).stdout == "['genome']\n" * 8
+        (shell.folder / "indirect.py").write_text("import ref")
+        assert shell(anywhere.replace("ref.py;", "-B indirect.py &&")).stdout == "['genome']\n" * 8
         count = "export LC_ALL=tlh_QO.UTF-8; env wc -m <word; each 'wc -m <{}' ::: word"
         assert shell(count).stdout == "3\n3\n"
         shutil.copytree("/usr/lib/locale/C.utf8", tmp_path / "work" / "tlh_QO.UTF-8")  # only the caller sees it

@@ -1,6 +1,6 @@
 """Sends a call to the caller's device if its code reads a variable that names a path there.
 
-Packages do without `HF_HOME` or `SSL_CERT_FILE`, and use this device's files. But `os.environ.get("DATA", "samples")`
+Packages do without `HF_HOME` or `SSL_CERT_FILE`, and use this device's files. But a default for one of them
 in the program would silently give another result.
 """
 

@@ -11,6 +11,8 @@ A call may also create entries in the temporary folder, as long as it removes th
 
 from __future__ import annotations
 
+import ast
+import gc
 import inspect
 import itertools
 import os
@@ -23,11 +25,13 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path, PurePath
-from types import FrameType
+from types import FrameType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.model.job_environment import describes_device
+from meshwit.pycall.pickling.package_versions import is_installed_module
 
 if TYPE_CHECKING:
     from meshwit.programs import call_queries as _queries
@@ -89,6 +93,8 @@ class OutsidePaths:
         self._began = time.time() - _CLOCK_SLACK_S
         self._caller_temporary = ""
         self._state: list[object] = []
+        self._variables: list[str] = []
+        self._modules: tuple[int, list[str]] = 0, []
         self._item: object = ()
         self._claimed: set[str] = set()
         self._written: set[str] = set()
@@ -100,6 +106,7 @@ class OutsidePaths:
     def adopt(self, calling: Mapping[str, Any]) -> None:
         """Note the fields of a `CallingProgram`."""
         self._state = [calling.get(name, b"") for name in ("initializer", "settings", "values")]
+        self._variables = [text for name, text in calling.get("environment", {}).items() if not describes_device(name)]
         self._caller_temporary = calling.get("temporary_identity", "")
 
     def begin(self, item: object) -> None:
@@ -137,7 +144,7 @@ class OutsidePaths:
             root, name = chosen, name if is_hidden(chosen) else chosen.rstrip(os.sep)
         if use.is_by_program:
             return True
-        if not name or self._is_importing() or (root and not self._is_named(name)):
+        if not name or self._is_importing() or (root and not self._is_named(name, use.path)):
             return False
         if (key := (use.path, use.writes)) not in self._verdicts:
             there = ask(use.path, "home" if home else "", "/".join(parts) if home else "")
@@ -150,7 +157,7 @@ class OutsidePaths:
     def _is_callers_temporary(self, use: PathUse, root: str, ask: Locator) -> bool:
         parts = _parts_below(root, use.path)
         top = root + parts[0] if parts else ""
-        if top in self._made or (not use.is_by_program and self._is_of_package(parts[0] if parts else "")):
+        if top in self._made or (not use.is_by_program and self._is_of_package("".join(parts[:1]), use.path)):
             return False
         if top not in self._claimed:
             if (key := (use.path, use.writes)) not in self._verdicts:
@@ -184,12 +191,12 @@ class OutsidePaths:
         self._claimed.add(top)
         return False
 
-    def _is_of_package(self, name: str) -> bool:
+    def _is_of_package(self, name: str, path: str) -> bool:
         """True for the temporary entries that packages choose, such as `torchinductor_anna`."""
         starts = (name[:length] for length in range(_PACKAGE_NAME_MIN, len(name) + 1))
         files = (str(getattr(sys.modules.get(start), "__file__", "")) for start in starts)
         has_owner = any(file.startswith(self._installed) and "-packages" in file for file in files)
-        return self._is_importing() or (has_owner and not self._is_named(name))
+        return self._is_importing() or (has_owner and not self._is_named(name, path))
 
     def _is_importing(self) -> bool:
         """True if an installed package is being imported, and no code of the program runs within that."""
@@ -200,26 +207,59 @@ class OutsidePaths:
                 return frame.f_code.co_filename.startswith(self._installed)
         return False
 
-    def _is_named(self, name: str) -> bool:
-        """True if a path component is in what the call was sent, or among the values of its running code."""
+    def _is_named(self, name: str, path: str) -> bool:
+        """True if this component of a path is in what the call was sent, in its modules, or among its values."""
         encoded = os.fsencode(name)
         parts = [*self._state, *(self._item if isinstance(self._item, tuple | list) else ())]
-        if any(_holds(part, encoded) for part in parts):
+        if any(_holds(part, encoded) for part in (*parts, *map(_path_literals, self._module_files()))):
+            return True
+        if any(_leads_to(text, name, path) for text in self._variables):
             return True
         # Libraries open files on threads of their own, while the program waits on the main thread.
         innermost = sys._getframe(), sys._current_frames().get(threading.main_thread().ident or 0)
         for start in filter(None, innermost):
             frames = [frame for frame, _ in traceback.walk_stack(start)]
             for called, frame in itertools.pairwise(frames):
-                if self._is_of_program(frame) and any(
-                    _holds(text.encode(errors="replace"), encoded) for text in _path_texts(frame, called)
+                if self._is_of_program(frame) and (
+                    any(_holds(text.encode(errors="replace"), encoded) for text in _path_texts(frame, called))
+                    or any(_leads_to(text, name, path) for text in self._held_texts(frame, called))
                 ):
                     return True
         return False
 
+    def _module_files(self) -> list[str]:
+        """Of the program's loaded modules."""
+        if self._modules[0] != len(sys.modules):
+            files = {name: _file_of(module) for name, module in sys.modules.copy().items() if name != "__main__"}
+            self._modules = len(files) + 1, [file for name, file in files.items() if self._is_own(file, name)]
+        return self._modules[1]
+
+    def _held_texts(self, frame: FrameType, called: FrameType) -> Iterator[str]:
+        """The strings and paths inside the objects that a frame uses, and inside the program's modules and classes."""
+        values, seen = _values_of(frame, called), set()
+        for value in itertools.islice(values, _VALUES_MAX):
+            kind = type(value)
+            if issubclass(kind, str | PurePath):
+                yield str(value)
+            elif id(value) not in seen and kind is not FunctionType and len(values) < _VALUES_MAX:
+                seen.add(id(value))
+                if not issubclass(kind, ModuleType | type):
+                    is_large = kind in (tuple, list, set, dict) and len(value) > _VALUES_MAX
+                    values += () if is_large else gc.get_referents(value)[: _VALUES_MAX // 10]
+                    continue
+                module = str(getattr(value, "__module__" if issubclass(kind, type) else "__name__", ""))
+                if self._is_own(_file_of(sys.modules.get(module)), module):
+                    held = vars(value).copy()
+                    values += [held[name] for name in frame.f_code.co_names if name in held]
+                    values += [held[name] for name in held if not name.startswith("__")][: _VALUES_MAX // 10]
+
     def _is_of_program(self, frame: FrameType) -> bool:
-        file, module = frame.f_code.co_filename, str(frame.f_globals.get("__name__"))
-        return not (file.startswith((*self._installed, "<frozen ")) or module.partition(".")[0] == "meshwit")
+        return self._is_own(frame.f_code.co_filename or "<string>", str(frame.f_globals.get("__name__")))
+
+    def _is_own(self, file: str, module: str) -> bool:
+        return bool(file) and not (
+            file.startswith((*self._installed, "<frozen ")) or module.partition(".")[0] == "meshwit"
+        )
 
 
 def is_hidden(path: str) -> bool:
@@ -227,12 +267,51 @@ def is_hidden(path: str) -> bool:
     return any(part.startswith(".") or part in _CACHES for part in Path(path).parts)
 
 
-def _path_texts(frame: FrameType, called: FrameType) -> Iterator[str]:
-    """The strings and paths that a frame uses, or has passed to the frame that it `called`."""
+def _file_of(module: object) -> str:
+    """Does not load a lazy module."""
+    names = object.__getattribute__(module, "__dict__") if issubclass(type(module), ModuleType) else {}
+    return str(names.get("__file__") or "")
+
+
+@lru_cache(4096)
+def _path_literals(file: str) -> bytes:
+    """The strings in a module's code that may be parts of paths, one per line."""
+    try:
+        nodes = list(ast.walk(ast.parse(Path(file).read_bytes())))
+    except (OSError, SyntaxError, ValueError, RecursionError):
+        return b""
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    values = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
+    texts = (text for text in values if isinstance(text, str) and (text in _CACHES or re.search(r"^\.|[/\\]", text)))
+    return "\n".join(texts).encode(errors="replace")
+
+
+def _leads_to(text: str, name: str, path: str) -> bool:
+    """True if a text names `path`, or a folder above it that includes `name`, and is not called after a package.
+
+    Objects also hold the paths that packages have chosen, such as `~/.cache/huggingface` for `huggingface_hub`.
+    """
+    if name not in text or not any(_holding([os.path.join(os.path.normpath(os.path.expanduser(text)), "")], path)):
+        return False
+    words = set(re.findall(r"[a-z0-9]+", text[text.index(name) :].lower()))
+    modules = sys.modules.copy().items()
+    return not any(
+        "." not in package and package.partition("_")[0].lower() in words and is_installed_module(module)
+        for package, module in modules
+    )
+
+
+def _values_of(frame: FrameType, called: FrameType) -> list[Any]:
+    """What a frame uses, or has passed to the frame that it `called`."""
     code, variables = frame.f_code, frame.f_globals
     values: list[Any] = [*code.co_consts, *_passed_to(called)]
     values += [value for name, value in list(frame.f_locals.items()) if not str(name).startswith("__")]
-    values += [variables.get(name) for name in code.co_names if not name.startswith("__")]
+    return values + [variables.get(name) for name in code.co_names if not name.startswith("__")]
+
+
+def _path_texts(frame: FrameType, called: FrameType) -> Iterator[str]:
+    """The strings and paths among `_values_of`, also in plain containers."""
+    values = _values_of(frame, called)
     for value in itertools.islice(values, _VALUES_MAX):
         kind = type(value)  # `isinstance` would evaluate lazy proxies
         if issubclass(kind, str | PurePath):
