@@ -64,9 +64,9 @@ class FolderSync:
         current = self._access.ask(Describe(paths=list(changed), is_bulk=True)).entries
         self._at_home |= {path: each for path, each in current.items() if each.kind is EntryKind.FOLDER}
         for path in sorted(changed):
-            if (entry := current.get(path, _ABSENT)).version == self._at_home.get(path, _ABSENT).version:
+            if (at_home := current.get(path, _ABSENT)).version == self._at_home.get(path, _ABSENT).version:
                 self._contested.pop(path, None)
-            elif self._settle(path, entry, open_files) or not is_last:
+            elif self._settle(path, at_home, open_files) or not is_last:
                 changed.remove(path)
         changes: Entries = {}
         for path in changed & stamps.keys():
