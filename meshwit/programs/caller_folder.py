@@ -182,6 +182,7 @@ class CallerFolder:
             patterns=list(map(os.fsencode, patterns)),
             is_partial=view.is_partial,
             is_fenced=self.is_unrestricted and options.allows_repeats,
+            is_final=not options.allows_repeats,
             alone=is_alone,
             **fields,
         )

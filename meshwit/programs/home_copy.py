@@ -41,7 +41,7 @@ class HomeCopy:
 
     def _list(self, workspace: Workspace, folder: Path, request: RunRequest) -> None:
         has_guards = workspace.recording.links and workspace.recording.folders
-        audience = Audience.HOME if has_guards else Audience.HOME_UNGUARDED
+        audience = Audience.HOME if has_guards and not request.is_final else Audience.HOME_UNGUARDED
         self._snapshot, self._refusal, self._job = None, "", ""
         try:
             self._lineage = describe_lineage(folder, audience)

@@ -42,6 +42,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         lineage: the encoded `Lineage` of the folder.
         real_root: what the root of the lineage is called on the caller's device; None if its names are made up.
         caller_programs: programs that the caller has, separated by `/`.
+        is_final: it cannot be repeated, so the caller's device must not leave any folder out of its copy.
         is_fenced: the caller's device can repeat it, so it should not write to another device's own folders.
         alone: with `in_place`, wait for other such runs in the folder.
         wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
@@ -70,6 +71,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     lineage: Content = b""
     real_root: bytes | None = None
     caller_programs: Content = b""
+    is_final: bool = False
     is_fenced: bool = False
     alone: bool = False
     wants_leftovers: bool = False

@@ -96,6 +96,7 @@ class ServedFolder:
     ) -> None:
         self._folder, self._store, self._environment = folder, store, environment
         self._destination = Destination(folder, store, job or uuid.uuid4().hex[:16], title)
+        self._destination.note_work_in_place()  # calls on the caller's device use the folder itself
         self._reader: FolderSnapshot | None = None
 
     def answer(self, query: FolderQuery) -> FolderAnswer:

@@ -33,7 +33,6 @@ from meshwit.workspace.validation import (
     Attempt,
     Discard,
     DiscardReason,
-    FileAction,
     check_findings,
     find_unexplained_deletion,
 )
@@ -95,16 +94,18 @@ class Settlement:
             return SettledRun(reply, is_applied=False)
         return outcome
 
-    def keep_leftovers(self, packed: Any) -> int:
-        """Add the new files of interrupted runs, from one of the owner's devices. Returns their number.
+    def keep_leftovers(self, packed: Any) -> list[str]:
+        """Add the files of interrupted runs on one of the owner's devices, and replace none. Returns their names.
 
         Raises:
             OSError, ValueError: none was added.
         """
         folder, files = self._folder.folder, unpack(packed, RunReply).changes
-        changes = {path: file for path, file in files.items() if file.kind is EntryKind.FILE and _is_free(folder, path)}
+        changes = {
+            path: file for path, file in files.items() if file.kind is EntryKind.FILE and _is_plain(folder, path)
+        }
         outcome = self.destination.apply(Attempt(changes, {}, is_home=True, is_finished=False), "interrupted")
-        return len(outcome.approval.actions) if isinstance(outcome, AppliedAttempt) else 0
+        return list(map(shown, outcome.written)) if isinstance(outcome, AppliedAttempt) else []
 
     def _settle(
         self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord]
@@ -136,11 +137,12 @@ class Settlement:
                 self._folder.refresh()
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
+        if run.in_place or reply.why_in_place:
+            self.destination.note_work_in_place()
         policy.accept(run.course, attempt, outcome.approval, reply.device, failure)
         if run.course.place >= RunPlace.ALONE:
             self._folder.refresh()
-        written = frozenset(path for path, action in outcome.approval.actions.items() if action is FileAction.PUT)
-        return SettledRun(summary, self._list_warnings(reply, attempt, outcome), written)
+        return SettledRun(summary, self._list_warnings(reply, attempt, outcome), frozenset(outcome.written))
 
     def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:
         is_home, findings, policy = run.is_pinned or reply.proof == self._folder.secret, reply.findings, self.policy
@@ -195,7 +197,7 @@ class Settlement:
         return warnings
 
 
-def _is_free(folder: Path, path: bytes) -> bool:
-    """Whether a file can be created without replacing anything or following a link."""
-    above = (status_of(below(folder, parent)) for parent in parents(path))
-    return status_of(below(folder, path)) is None and all(not found or stat.S_ISDIR(found.st_mode) for found in above)
+def _is_plain(folder: Path, path: bytes) -> bool:
+    """Whether a path is a file or free, and has only folders above it."""
+    *above, file = (status_of(below(folder, part)) for part in (*parents(path), path))
+    return (not file or stat.S_ISREG(file.st_mode)) and all(not found or stat.S_ISDIR(found.st_mode) for found in above)

@@ -66,6 +66,7 @@ class Template:
         repeats_words: a word with `{}` is repeated for each value: `-i{}` becomes `-ia -ib`.
 
     Attributes:
+        literals: the text between the replacement strings.
         unknown_names: those in braces that are not replaced.
 
     Raises:
@@ -97,6 +98,7 @@ class Template:
             else:
                 word.append(literal)
         fields = [part for word in self._words for part in word if isinstance(part, _Field)]
+        self.literals = [part for word in self._words for part in word if isinstance(part, str)]
         self.has_fields = bool(fields)
         self.uses_slot = any(each.key == "%" for each in fields)
 

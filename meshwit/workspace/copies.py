@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import stat
 import tempfile
 import threading
 import time
@@ -23,10 +24,18 @@ from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
 from meshwit.workspace.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
-from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, StoredContent, open_content
+from meshwit.workspace.entries import (
+    ContentPacker,
+    Entries,
+    EntryKind,
+    PathEntry,
+    StoredContent,
+    describe_status,
+    open_content,
+)
 from meshwit.workspace.leftovers import has_recent_attempt
 from meshwit.workspace.parent_folders import Lineage, ParentFolders
-from meshwit.workspace.paths import below, remove_tree, shown
+from meshwit.workspace.paths import below, remove_tree, shown, status_of
 from meshwit.workspace.placeholders import (
     OLD_ACCESS_NS,
     AccessRecording,
@@ -78,7 +87,7 @@ class Workspace:
         self._guards = self._copied_bytes = 0
         self._copied: dict[bytes, int] = {}
         """The sizes of the unnamed files that were copied at once; `_copied_bytes` is their sum."""
-        self._created_ns = self._began_ns = time.time_ns()
+        self._began_ns = time.time_ns()
 
     @cached_property
     def recording(self) -> AccessRecording:
@@ -131,12 +140,24 @@ class Workspace:
         outdated = [path for path, laid in self._placed.items() if not _fits(laid, wanted.get(path))]
         self._remove(outdated)
         self._place_missing(wanted)
+        self.date_folders(wanted)
         self._began_ns = time.time_ns()
         if self._is_watching:
             self._watched = {path for path, entry in wanted.items() if entry.is_partial} | (
                 {b"."} if is_partial else set()
             )
             self._watched.update(_parent(path) for path, laid in self._placed.items() if _misleads(path, laid))
+
+    def date_folders(self, entries: Entries) -> None:
+        """Give the folders among these entries their times, which laying out their contents has changed."""
+        for path, entry in entries.items():
+            if entry.kind is EntryKind.FOLDER and entry.modified_ns and (laid := self._placed.get(path)):
+                with contextlib.suppress(OSError):
+                    status = (folder := self.folder / os.fsdecode(path)).lstat()
+                    if stat.S_ISDIR(status.st_mode) and status.st_mtime_ns != entry.modified_ns:
+                        os.utime(folder, ns=(status.st_atime_ns, entry.modified_ns))
+                        status = folder.lstat()
+                    self._placed[path] = laid._replace(folder_ns=status.st_mtime_ns)
 
     def entries(self) -> Entries:
         """What has been laid out."""
@@ -152,12 +173,16 @@ class Workspace:
     def update(self, entries: Entries) -> None:
         """Lay out further entries while a task runs. Raises as `lay_out`."""
         entries = self.outdated(entries)
+        above = {
+            path: status_of(self.folder / os.fsdecode(path)) for path in set(map(_parent, entries)) - entries.keys()
+        }
         for path in sorted(entries.keys() & self._placed.keys(), reverse=True):
             file = self.folder / os.fsdecode(path)
             if self._placed[path].entry.kind is not EntryKind.FOLDER or not os.listdir(file):
                 remove_tree(file)
                 del self._placed[path]
         self._place_missing(entries)
+        self.date_folders(entries | {path: describe_status(status) for path, status in above.items()})
 
     @contextlib.contextmanager
     def watching(self, named: Iterable[bytes]) -> Iterator[Callable[[Callable[[], None]], None]]:
@@ -194,10 +219,12 @@ class Workspace:
             self._placed,
             self._original,
             self._placeholders,
-            (self._created_ns, self._began_ns),
+            self._began_ns,
         )
         if self._is_watching:
             finder.watch(self.recording, self._watched, os.fsencode(self.root), real_root, is_home=bool(self._source))
+        else:
+            finder.look_for(os.fsencode(self.private))
         try:
             result = finder.find(packer, append_only, rewritten, self._held)
         finally:

@@ -33,7 +33,7 @@ _UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
 class LaidOut(NamedTuple):
     """One path of a copy: what was `wanted`, and the `entry` that it really has.
 
-    `digest` identifies the content of a file whose original may change meanwhile.
+    `digest` identifies the content of a file whose original may change meanwhile, and `folder_ns` is a folder's time.
     """
 
     wanted: PathEntry
@@ -43,6 +43,7 @@ class LaidOut(NamedTuple):
     ownership: tuple[object, ...]
     is_guard: bool
     digest: bytes = b""
+    folder_ns: int = 0
 
 
 class CopyChanges(NamedTuple):
@@ -85,9 +86,6 @@ def replace_root(file: Path, root: bytes, real_root: bytes | None) -> bool:
 class ChangeFinder:
     """Examines a copy once.
 
-    Args:
-        times_ns: when the copy was created, and when the run began.
-
     Attributes:
         touched: the paths that must be laid out again.
     """
@@ -99,7 +97,7 @@ class ChangeFinder:
         placed: dict[bytes, LaidOut],
         open_original: Callable[[bytes, PathEntry], BinaryIO],
         placeholders: Placeholders,
-        times_ns: tuple[int, int],
+        began_ns: int,
     ) -> None:
         self.touched: list[bytes] = []
         self._folder, self._private, self._placed = folder, private, placed
@@ -113,7 +111,7 @@ class ChangeFinder:
         self._read: list[bytes] = []
         self._read_back: list[bytes] = []
         self._with_root: list[bytes] = []
-        (self._created_ns, self._began_ns), self._now_ns = times_ns, time.time_ns()
+        self._began_ns, self._now_ns = began_ns, time.time_ns()
 
     def watch(
         self,
@@ -127,6 +125,10 @@ class ChangeFinder:
         """Also find reads, listings of the `watched` folders, moves, and the path of the copy in outputs."""
         self._recording, self._watched = recording, watched
         self._root, self._real_root, self._is_home = root, real_root, is_home
+
+    def look_for(self, root: bytes) -> None:
+        """Without `watch`: only report the outputs that contain this path."""
+        self._root = root
 
     def find(
         self,
@@ -146,7 +148,13 @@ class ChangeFinder:
             change = self._describe(path, sources.get(path), packer, path in append_only, path in rewritten)
             if change is not None:
                 changes[path] = change
-        return CopyChanges(changes, self._missed, self._summarize(changes))
+        return CopyChanges(changes, self._widen(self._missed), self._summarize(changes))
+
+    def _widen(self, missed: list[bytes]) -> list[bytes]:
+        """A tool that keeps its state in a hidden folder needs all of it, and on the caller's device it can have it."""
+        if not self._is_home:
+            return missed
+        return list(dict.fromkeys(path.partition(b"/")[0] if path.startswith(b".") else path for path in missed))
 
     def _scan(self) -> None:
         top = self._folder.stat()
@@ -163,7 +171,7 @@ class ChangeFinder:
                 laid is None
                 or laid.stamp != stamp_of(status)
                 or is_read_decoy
-                or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(status))
+                or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(laid, status))
             ):
                 self.touched.append(path)
             elif self._recording and status.st_atime_ns > _UNREAD_NS and laid.entry.kind is EntryKind.FILE:
@@ -175,9 +183,12 @@ class ChangeFinder:
     def _is_replaced(self, path: bytes, status: os.stat_result) -> bool:
         return path != b"." and (path not in self._placed or self._placed[path].inode != status.st_ino)
 
-    def _has_set_time(self, status: os.stat_result) -> bool:
-        """Whether the run has dated a folder, which otherwise has the time of its last change in this copy."""
-        return not self._created_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= self._now_ns + _CLOCK_SLACK_NS
+    def _has_set_time(self, laid: LaidOut, status: os.stat_result) -> bool:
+        """Whether the run has dated a folder, rather than only changed its contents."""
+        return laid.folder_ns not in (0, status.st_mtime_ns) and not self._is_recent(status)
+
+    def _is_recent(self, status: os.stat_result) -> bool:
+        return self._began_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= self._now_ns + _CLOCK_SLACK_NS
 
     def _walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
         folder, waiting, cache = os.fsencode(self._folder), [b""], os.fsencode(CACHE_FOLDER)
@@ -252,7 +263,7 @@ class ChangeFinder:
         if self._recording:
             self._check_ownership(path, status, earlier)
         if stat.S_ISDIR(status.st_mode):
-            return PathEntry(EntryKind.FOLDER, mode=mode, modified_ns=status.st_mtime_ns * self._has_set_time(status))
+            return self._dated(PathEntry(EntryKind.FOLDER, mode=mode), status)
         known = earlier or before
         if known and known.stamp[0] == status.st_mode:
             mode = known.entry.mode  # this system may have fewer permissions than the caller's
@@ -332,8 +343,7 @@ class ChangeFinder:
 
     def _dated(self, entry: PathEntry, status: os.stat_result) -> PathEntry:
         """A time that the run has set stays. Others are relative, since the clocks of devices differ."""
-        is_recent = self._began_ns - _CLOCK_SLACK_NS <= status.st_mtime_ns <= self._now_ns + _CLOCK_SLACK_NS
-        if not is_recent or status.st_mtime_ns in self._original_times:
+        if not self._is_recent(status) or status.st_mtime_ns in self._original_times:
             return msgspec.structs.replace(entry, modified_ns=status.st_mtime_ns or 1)
         return msgspec.structs.replace(entry, modified_ns=0, age_ns=max(0, self._now_ns - status.st_mtime_ns))
 

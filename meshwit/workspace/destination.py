@@ -60,10 +60,16 @@ NO_RECORD: Final = CompletionRecord()
 
 
 class AppliedAttempt(NamedTuple):
-    """An attempt whose changes are in the folder. `conflicts` describe those that had to be changed."""
+    """An attempt whose changes are in the folder.
+
+    Attributes:
+        conflicts: describe the changes that were made differently.
+        written: the names that files were given.
+    """
 
     approval: Approval
     conflicts: list[str]
+    written: Sequence[bytes] = ()
 
 
 class Destination:
@@ -81,6 +87,13 @@ class Destination:
         self._lock = threading.Lock()
         self._written: set[bytes] = set()
         self._unpruned_bytes = 0
+        self._has_work_in_place = False
+
+    def note_work_in_place(self) -> None:
+        """Let `undo` report that the journal does not cover all of the job."""
+        if not self._has_work_in_place and self._journal is not None:
+            self._journal.mark_incomplete()
+        self._has_work_in_place = True
 
     def begin_next_round(self) -> None:
         """Let further tasks replace what earlier ones wrote, as they would in a loop."""
@@ -100,6 +113,8 @@ class Destination:
         with self._lock:
             if self._journal is None or not self._journal.path.exists():
                 self._journal = FolderJournal.create(self._folder, self.job, self.title)
+                if self._has_work_in_place:
+                    self._journal.mark_incomplete()
                 undo.prune(only_if_due=True)
             with self._journal.locked():
                 outcome = self._apply(self._journal, attempt, label, record)
@@ -150,7 +165,7 @@ class Destination:
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
         self.kept_files += len(kept)
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)
-        return AppliedAttempt(verdict, plan.conflicts + notes)
+        return AppliedAttempt(verdict, plan.conflicts + notes, [step.path for step in plan.transaction.placed])
 
     def _look_up(self, path: bytes, attempt: Attempt) -> CurrentPath:
         file = self._folder / os.fsdecode(path)
@@ -209,6 +224,7 @@ class _TransactionPlan:
             is_replaced = action in (FileAction.PUT, FileAction.MOVE) and changes[path].kind is not EntryKind.FOLDER
             if self._now(path).kind is EntryKind.FOLDER and (action is FileAction.DELETE or is_replaced):
                 self.transaction.removed_folders.append((path, self._now(path).mode))
+                self.transaction.folder_times.append((path, self._now(path).modified_ns))
                 self._vacated.add(path)
         for path, action in actions.items():
             if action is FileAction.MOVE:
@@ -288,7 +304,7 @@ class _TransactionPlan:
     def _set_attributes(self, path: bytes, before: PathEntry, change: PathEntry) -> None:
         is_folder = change.kind is EntryKind.FOLDER
         mode = change.mode | (0o700 if is_folder and not self._attempt.is_trusted else 0)
-        after = mode, change.modified_ns if is_folder else self._time_of(change)
+        after = mode, self._time_of(change)
         if after != (before.mode, before.modified_ns):
             self.transaction.attributes.append(AttributeChange(path, (before.mode, before.modified_ns), after))
 

@@ -75,8 +75,8 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
 
     @property
     def version(self) -> tuple[int, int, int, int]:
-        """Equal if the path has not changed."""
-        return self.kind, self.mode, self.size, self.modified_ns
+        """Equal if the path has not changed. The time of a folder does not count, since its contents do."""
+        return self.kind, self.mode, self.size, 0 if self.kind is EntryKind.FOLDER else self.modified_ns
 
 
 Entries: TypeAlias = dict[bytes, PathEntry]
@@ -113,7 +113,7 @@ def describe_status(status: os.stat_result | None) -> PathEntry:
         return ABSENT_ENTRY
     mode = status.st_mode & 0o777
     if stat.S_ISDIR(status.st_mode):
-        return PathEntry(EntryKind.FOLDER, mode=mode)
+        return PathEntry(EntryKind.FOLDER, mode=mode, modified_ns=status.st_mtime_ns)
     kind = {stat.S_IFREG: EntryKind.FILE, stat.S_IFLNK: EntryKind.LINK}.get(stat.S_IFMT(status.st_mode))
     return PathEntry(EntryKind.OMITTED if kind is None else kind, None, mode, status.st_size, status.st_mtime_ns)
 

@@ -148,6 +148,16 @@ class FolderJournal:
             _finish(self._lock)
             yield
 
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether some of the job's tasks may have worked in the folder itself."""
+        return (self.path / "in-place").exists()
+
+    def mark_incomplete(self) -> None:
+        """See `is_incomplete`."""
+        with contextlib.suppress(OSError):
+            (self.path / "in-place").touch()
+
     def name_kept_file(self) -> bytes:
         """A new name in the folder of kept files. Names sort by age."""
         self.kept.mkdir(0o700, parents=True, exist_ok=True)

@@ -45,8 +45,8 @@ SIBLINGS_MAX: Final = 32
 FOLDER_LOCK: Final = threading.RLock()
 """Held to put a run's changes in place, and to list or open files, so that nobody sees half of a change. Changes only
 replace or extend files, so the bytes that an open file had can be read without it."""
-_EMPTY_END: Final = PathEntry(EntryKind.FILE, b"", 0o644, is_partial=True)
-"""Stands for an unsent file that a run appends to."""
+_FILE_END: Final = PathEntry(EntryKind.FILE, b"\0\n", 0o644, size=2, is_partial=True)
+"""Stands for an unsent file that a run appends to. Its content reveals if it is overwritten instead."""
 
 
 class NotPortableError(Exception):
@@ -157,7 +157,7 @@ class FolderSnapshot:
         shared, packer = view.entries, self._packer()
         for path in append_only:
             if shared.get(key := os.fsencode(path), PathEntry(EntryKind.OMITTED)).kind is EntryKind.OMITTED:
-                view.files[key] = _EMPTY_END if os.path.isfile(self._folder / path) else PathEntry(EntryKind.ABSENT)
+                view.files[key] = _FILE_END if os.path.isfile(self._folder / path) else PathEntry(EntryKind.ABSENT)
         view.files.update({key: PathEntry(EntryKind.ABSENT) for key in map(os.fsencode, missing) if key in shared})
         for path, status in (ancestors | named).items():
             if path != "." and not is_current(shared.get(key := os.fsencode(path)), status):
@@ -172,8 +172,8 @@ class FolderSnapshot:
         survey = self._listing.survey_children(folder)
         self._require_whole(folder, survey)
         self.unlisted += survey.unlisted
-        mode = os.lstat(self._folder / folder).st_mode & 0o777
-        itself = PathEntry(EntryKind.FOLDER, mode=mode, is_partial=bool(survey.partial))
+        itself = self._entry(folder, os.lstat(self._folder / folder), None)
+        itself = msgspec.structs.replace(itself, is_partial=bool(survey.partial))
         return self._stored_layer(self._stand_ins(survey) | {os.fsencode(folder): itself})
 
     def _require_whole(self, folder: str, survey: FolderSurvey) -> None:
@@ -308,7 +308,7 @@ class FolderSnapshot:
     def _entry(self, path: str, status: os.stat_result, packer: ContentPacker | None) -> PathEntry:
         mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
         if stat.S_ISDIR(status.st_mode):
-            return PathEntry(EntryKind.FOLDER, mode=mode)
+            return PathEntry(EntryKind.FOLDER, mode=mode, modified_ns=status.st_mtime_ns)
         if stat.S_ISLNK(status.st_mode):
             return PathEntry(EntryKind.LINK, self._link(path)[0], mode, *version)
         if not stat.S_ISREG(status.st_mode):

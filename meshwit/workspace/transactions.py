@@ -77,6 +77,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         removed_folders, made_folders: with their modes, in the order of removal and creation.
+        folder_times: of the removed folders.
         records: files that record the task as done, with their earlier sizes; -1 if they did not exist.
     """
 
@@ -88,6 +89,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     appended: list[Appended] = []
     attributes: list[AttributeChange] = []
     records: list[tuple[bytes, int]] = []
+    folder_times: list[tuple[bytes, int]] = []
 
 
 def checksum_of(file: BinaryIO) -> int:
@@ -174,6 +176,10 @@ class TransactionSteps:
                 with contextlib.suppress(*_OBSTACLES):
                     spare = spare.rename(next(free_names(spare.with_name(self._file(step.path).name), "restored")))
             self.notes[step.path] = f"{shown(step.path)} was changed afterwards; its earlier version is {spare}"
+        for path, modified_ns in self._transaction.folder_times:
+            with contextlib.suppress(*_OBSTACLES):
+                if self._file(path).is_dir():
+                    self._set_attributes(path, -1, modified_ns)
 
     def unrecord(self) -> None:
         """Remove the records that call the task done."""

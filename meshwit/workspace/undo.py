@@ -62,6 +62,7 @@ def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
     restored: set[bytes] = set()
     created: set[bytes] = set()
     notes: list[str] = []
+    has_records = False
     with journal.locked():
         for offset, phase, transaction in reversed(list(journal.records())):
             if phase is not Phase.DONE:
@@ -71,6 +72,7 @@ def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
                 continue
             left = {} if dry_run else journal.undo(offset, transaction)
             notes += left.values()
+            has_records |= bool(transaction.records)
             moved = {step.spare for step in transaction.taken if step.is_moved}
             targets = {step.path: step.spare in moved for step in transaction.placed}
             existed = {step.path for step in transaction.taken} | {step.path for step in transaction.appended}
@@ -79,6 +81,12 @@ def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
             restored.difference_update(new)
             restored.update(existed - left.keys())
             created.update(new - left.keys())
+    if not (restored or created or notes):
+        notes.append("no change of the job is left to reverse")
+    if journal.is_incomplete:
+        notes.append("changes of Python calls on this device, and of runs in place, are not recorded, and stay")
+    if has_records:
+        notes.append("the job's log or table still lists these runs: delete it before you use --resume")
     return UndoReport(len(restored), len(created), list(dict.fromkeys(notes)))
 
 

@@ -23,7 +23,7 @@ from meshwit.workspace.paths import is_bytecode, link_destination, parents, show
 class DiscardReason(enum.Enum):
     """Why an attempt does not count. The values complete "it ..." in a summary."""
 
-    UNSENT = "used a file that was not sent"
+    UNSENT = "needed more files"
     OUTSIDE = "used a path outside the folder"
     PROGRAM = "lacked a program"
     CONFLICT = "used a file that changed meanwhile"
@@ -242,7 +242,9 @@ class _Validation:
         if is_bytecode(path) and not attempt.is_home:
             raise _InvalidError(DiscardReason.UNUSABLE, f"returned {shown(path)}, which Python would run")
         seen = self._seen(path)
-        if seen.kind is EntryKind.OMITTED and not (attempt.is_home and seen.is_file):
+        is_only_end = seen.kind is EntryKind.FILE and seen.is_partial
+        is_unsent = seen.kind is EntryKind.OMITTED and not (attempt.is_home and seen.is_file)
+        if is_unsent or (is_only_end and attempt.changes[path].kind is not EntryKind.APPENDED):
             raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(path), [path])
         for parent in parents(path):
             now, change = self._now(parent), attempt.changes.get(parent)

@@ -213,7 +213,7 @@ def test_kept_files_expire_by_size_and_age(tmp_path, monkeypatch):
     monkeypatch.setattr(undo, "KEPT_BYTES_MAX", undo.count_kept_bytes(new))
     undo.prune()
     assert "no longer kept" in undo.undo_job(old).notes[0] and read_tree(changes[0].folder) == changes[0].after
-    assert not undo.undo_job(new).notes
+    assert undo.undo_job(new).restored
     for file in old.path.iterdir():
         os.utime(file, (0, time.time() - (undo.KEPT_DAYS + 1) * 86_400))
     undo.prune()

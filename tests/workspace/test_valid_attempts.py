@@ -296,7 +296,7 @@ def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
     )
     wait_for(lambda: len(list(tmp_path.glob("[0-9]"))) == count, "all have begun")
     process.send_signal(signal.SIGINT)
-    assert f"kept {count} new files" in shell.finish(process, 130).stderr
+    assert "possibly incomplete: .state/" in shell.finish(process, 130).stderr
     assert set(shell.files()) == {"s.py", ".state", *(f"{at}{n + 1}" for n in range(count) for at in ("", ".state/"))}
 
 
@@ -348,3 +348,68 @@ def test_scripts_follow_the_same_rules(shell, line, check, loop):
     (shell.folder / "a.wit").write_text(f"Job:Main() {{ {loop.replace('RUN', call)} }}")
     shell(f"{SIX}; echo 0 | tee counter .env; mkdir ../bin; cp /bin/cat ../bin/mytool")
     shell(f"PATH=$PWD/../bin:$PATH; meshwit run a.wit && {check}")
+
+
+@long
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cd $n && ls -t | tail -n +2 | xargs rm -r",
+        "find $n -type d -mtime +30 | sort",
+        "cp -a $n $n.copy; mv $n $n.moved",
+        "mkdir $n/z; sleep 0.1; mkdir $n/a",
+    ],
+)
+def test_folders_have_their_times(shell, line):
+    setup = "rm -rf *; for n in a b c d; do for s in 500 1000 2000; do mkdir -p $n/$s; touch $n/$s/w; done"
+    setup += (
+        "; for s in 500 1000 2000; do touch -d @1${s: -4:1}00${s:0:1}0000 $n/$s; done; touch -d @1500000000 $n; done"
+    )
+    report = "for d in */; do ls -t $d; done; find . -type d -mtime +30 -printf '%p %Ts\\n' | sort"
+    expected = shell(f"{setup}; for n in *; do ({line}); done; {report}").stdout
+    assert shell(f"{setup}; each -k 'sleep 0.3; n={{}}; {line}' ::: *; {report}").stdout == expected
+
+
+@long
+def test_functions_see_the_times_of_folders_and_write_the_callers_paths(mesh):
+    (mesh.folder / "p.py").write_text(
+        "import glob, os, time, meshwit\n"
+        "def newest(x): time.sleep(0.3); return max(glob.glob(f'{x}/*'), key=os.path.getmtime)\n"
+        "def note(x): time.sleep(0.3); print(os.path.abspath(x), file=open(f'{x}.list', 'w'))\n"
+        "print(*meshwit.Executor().options(requires='not home').map(newest, 'abcd'))\n"
+        "list(meshwit.map(note, 'abcdefgh'))"
+    )
+    done = mesh(
+        "mkdir -p {a..d}/{1,2,3}; touch -d @1000000000 */[13]; touch -d @1100000000 */2; python p.py; cat *.list"
+    )
+    assert done.stdout.split() == [*(f"{x}/2" for x in "abcd"), *(f"{mesh.folder}/{x}" for x in "abcdefgh")]
+
+
+@long
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("::: a b", "::: c d e", "a b c d e"),
+        ("::: b c", "::: a b c", "a b c"),
+        ('::: a "it\'s" a', '::: a a "it\'s" a', "a a a it's"),
+    ],
+)
+def test_resume_recognises_runs_by_their_commands(tmp_path, first, second, expected):
+    shell, line = make_shell(tmp_path), "each --joblog done --resume 'echo {} >> log'"
+    assert shell(f"{line} {first}; {line} {second}; sort log").stdout.split() == expected.split()
+
+
+@long
+def test_resume_after_a_correction_goes_by_number(tmp_path):
+    shell = make_shell(tmp_path)
+    shell("each --joblog done 'test {} = a' ::: a b", 1)
+    assert shell("each --joblog done --resume-failed echo ::: a b").stdout == "b\n"
+
+
+@long
+@pytest.mark.parametrize("option", ["", "--no-repeat"])
+def test_git_works_in_its_repository(tmp_path, option):
+    shell = make_shell(tmp_path)
+    shell("git init -q; git -c user.name=n -c user.email=n commit -q --allow-empty -m first")
+    done = shell(f"each {option} 'git log --format=%s # {{}}' ::: 1 2 3 4 5 6")
+    assert done.stdout == "first\n" * 6 and "in place" not in done.stderr

@@ -42,6 +42,8 @@ def undo(
                 _forget(_find_journals(job), as_json=as_json)
             else:
                 _reverse(_find_journals(job), dry_run=dry_run, as_json=as_json)
+        except BrokenPipeError:
+            raise
         except OSError as reason:
             message = f"{reason.filename}: {reason.strerror}" if reason.filename else str(reason)
             raise CommandError(message, "run the command again to continue") from None

@@ -116,7 +116,9 @@ class CommandJob:
             self._log_table = GrowingTable(Path(output.results), resume=resume)
         elif output.results:
             self._files = ResultFiles(output.results, given.names, len(given.names))
-        self._succeeded = self._log.succeeded if self._log else {}
+        self._succeeded: dict[int, bool] | None = None
+        """The runs in the table of a resumed study."""
+        self._skipped = 0
         if given.is_study or output.collect or output.out:
             study = Study(given.names, compile_patterns(named_values(output.collect, "--collect")))
             self._study = study, self._open_table(study)
@@ -199,14 +201,17 @@ class CommandJob:
 
     def _remaining(self, slots: int) -> Iterator[RunInput]:
         for run in self._given.runs(slots):
-            if self._resumes and self._files and not (self._log or self._study):
-                is_done = self._files.has(Inputs(run.values, run.number))
-            else:
-                is_done = run.number in self._succeeded and (
-                    self._succeeded[run.number] or not self._output.resume_failed
-                )
-            if not is_done:
+            values, outcome = Inputs(run.values, run.number), None
+            if self._succeeded is not None:
+                outcome = self._succeeded.get(run.number)
+            elif self._log:
+                outcome = self._log.take_outcome(self._given.template, values)
+            elif self._resumes and self._files:
+                outcome = self._files.has(values) or None
+            if outcome is None or (self._output.resume_failed and not outcome):
                 yield run
+            else:
+                self._skipped += 1
 
     def _printer(self, *, commands: bool) -> RunPrinter:
         output = self._output
@@ -236,6 +241,8 @@ class CommandJob:
             say(line)
         shares = ", ".join(f"{count:,} on {name}" for name, count in runner.devices.most_common())
         failed = f", {halting.failed:,} failed" if halting.failed else ""
+        if self._skipped:
+            say(f"{count_text(self._skipped, 'run')} skipped, as recorded by an earlier job")
         halted = "; stopped by --halt" if halting.is_reached else ""
         say(f"{count_text(halting.done, 'run')} in {duration_text(seconds)}{failed}{shares and ': '}{shares}{halted}")
         if self._study and self._study[1].file.exists():

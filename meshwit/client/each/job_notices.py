@@ -21,11 +21,11 @@ class JobNotices:
     """The messages of one job.
 
     Attributes:
-        leftovers: the number of files that were kept from interrupted runs.
+        leftovers: the files that were kept from interrupted runs.
     """
 
     def __init__(self, streams: RunStreams, settlement: Settlement) -> None:
-        self.leftovers = 0
+        self.leftovers: list[str] = []
         self._streams, self._settlement = streams, settlement
         self._has_others = streams.borrows or not streams.is_alone
         self._announced: set[object] = set()
@@ -41,10 +41,7 @@ class JobNotices:
         with contextlib.suppress(OSError):  # each run reports it
             names, unlisted = self._streams.folder.list_withheld()
             if names:
-                more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
-                self._streams.warn(
-                    f"other devices do not get {', '.join(names[:NAMES_SHOWN])}{more}; --with PATH adds one"
-                )
+                self._streams.warn(f"other devices do not get {_list_some(names)}; --with PATH adds one")
             if unlisted:
                 self._streams.warn(
                     f"the folder is large: other devices see {unlisted:,} of its files only if the command or --with "
@@ -85,7 +82,7 @@ class JobNotices:
         if self._in_place:
             lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self.leftovers:
-            lines.append(f"kept {count_text(self.leftovers, 'new file')} of unfinished runs, possibly incomplete")
+            lines.append(f"kept from unfinished runs, and possibly incomplete: {_list_some(self.leftovers)}")
         if destination.kept_files:
             lines.append(
                 f"{count_text(destination.kept_files, 'file')} replaced or deleted; "
@@ -97,3 +94,8 @@ class JobNotices:
         if kind not in self._announced:
             self._announced.add(kind)
             self._streams.warn(message)
+
+
+def _list_some(names: list[str]) -> str:
+    more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
+    return ", ".join(names[:NAMES_SHOWN]) + more

@@ -29,7 +29,22 @@ from meshwit.workspace.entries import content_size, open_content
 _table_writing = lazy_module("meshwit.plugins.tables.writing")
 
 LOG_COLUMNS: Final = ("Seq", "Host", "Starttime", "JobRuntime", "Send", "Receive", "Exitval", "Signal", "Command")
+_LOG_ROW: Final = re.compile(rb"(?m)^(\d+)\t(?:[^\t\n]*\t){5}(-?\d+)\t(\d+)\t(.*)")
 _NAME_BYTES_MAX: Final = 255
+
+
+def _unquote(command: str) -> str:
+    """Equal for the ways in which this log and GNU parallel's write a command."""
+    return re.sub(r"""['"\\]""", "", command).replace("\n", "\0")
+
+
+def _is_from_template(command: str, template: Template) -> bool:
+    at = 0
+    for text in map(_unquote, template.literals):
+        if (at := command.find(text, at)) < 0:
+            return False
+        at += len(text)
+    return True
 
 
 def _log_cells(run: EndedRun, home: str) -> list[Any]:
@@ -40,20 +55,36 @@ def _log_cells(run: EndedRun, home: str) -> list[Any]:
 
 
 class JobLog:
-    """One line per ended run. A path that starts with `+` is appended to. Raises OSError and ValueError.
-
-    Attributes:
-        succeeded: for each run of a resumed log, by number, whether it did.
-    """
+    """One line per ended run. A path that starts with `+` is appended to. Raises OSError and ValueError."""
 
     def __init__(self, path: str, *, resume: bool) -> None:
         self.file, self._appends = Path(path.removeprefix("+")), resume or path.startswith("+")
-        self.succeeded: dict[int, bool] = {}
         self._earlier = self.file.read_bytes() if self._appends and self.file.is_file() else b""
         if resume and self._earlier and not self._earlier.startswith(b"Seq\t"):
             raise ValueError(f"{self.file} is not a job log")
-        for found in re.finditer(rb"(?m)^(\d+)\t(?:[^\t\n]*\t){5}(-?\d+)\t(\d+)\t", self._earlier if resume else b""):
-            self.succeeded[int(found[1])] = found[2] == found[3] == b"0"
+        self._by_number: dict[int, tuple[str, bool]] = {}
+        self._by_command: dict[str, dict[int, bool]] = defaultdict(dict)
+        for found in _LOG_ROW.finditer(self._earlier if resume else b""):
+            command, has_succeeded = _unquote(os.fsdecode(found[4])), found[2] == found[3] == b"0"
+            self._by_number[int(found[1])] = command, has_succeeded
+            self._by_command[command][int(found[1])] = has_succeeded
+
+    def take_outcome(self, template: Template, inputs: Inputs) -> bool | None:
+        """Whether a run has succeeded in the resumed log; None if it is not there. Each line serves one run.
+
+        Runs are recognised by their commands, since numbers shift when `*.txt` matches other files. Only a line from
+        another command, which the user may have corrected since, goes by its number as in GNU parallel.
+        """
+        logged, has_succeeded = self._by_number.get(inputs.number, ("", None))
+        if not inputs.values or template.uses_slot or not self._by_number:
+            return has_succeeded
+        try:
+            lines = self._by_command.get(_unquote(template.command(inputs, os.path.lexists)))
+        except ValueError:
+            return has_succeeded
+        if lines:
+            return lines.pop(inputs.number if lines.get(inputs.number) else max(lines, key=lines.__getitem__))
+        return None if _is_from_template(logged, template) else has_succeeded
 
     def begin(self) -> None:
         """Write the header, or end a line that was cut short."""

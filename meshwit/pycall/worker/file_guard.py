@@ -141,7 +141,7 @@ class ForeignFiles:
         self._files = files
         native_files.install()
         sys.addaudithook(self._audit)
-        for name in ("stat", "lstat", "access"):
+        for name in ("stat", "lstat", "access", "readlink"):
             setattr(os, name, self._watched(getattr(os, name)))
         for name in ("exists", "lexists", "isfile", "isdir", "islink"):
             if isinstance(call := getattr(os.path, name), BuiltinFunctionType):  # on Windows they bypass `os.stat`

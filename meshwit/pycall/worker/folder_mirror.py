@@ -139,6 +139,7 @@ class FolderMirror:
                 entries |= self._access.ask(Read(wanted)).entries
                 wanted, size = {}, 0
         self._workspace.update(entries)
+        self._workspace.date_folders({path: entry for path, entry in described.items() if path not in self._checked_at})
         now = time.monotonic()
         self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}
 
@@ -155,6 +156,8 @@ class FolderMirror:
             raise ValueError(f"{shown(min(missed))}, which was not sent")
         if discard := check_findings(Attempt(changes, seen, findings)):
             raise ValueError(f"of a call that {discard.detail}")
+        if findings.with_copy_path:
+            raise ValueError(f"{shown(findings.with_copy_path[0])}, and writes a path of this device into it")
         if not (changes or self.written):
             return
         name = shown(min(changes or self.written))
