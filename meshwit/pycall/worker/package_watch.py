@@ -114,8 +114,9 @@ class PackageWatch(ImportWatch):
     def expect(self, function: object) -> None:
         """Stop a call before it begins if its function imports one of the caller's loaded packages that is unfit."""
         if isinstance(function, FunctionType) and function.__code__ is not self._expected:
+            may_extend_path = {"sys", "path"} <= set(function.__code__.co_names)  # then only its import can show it
             for name in sorted(imported_packages(function.__code__) & self._loaded):
-                if not is_installed(name):
+                if not (may_extend_path or is_installed(name)):
                     raise MissingPackageError(name)
             self._check()
             self._expected = function.__code__

@@ -163,7 +163,7 @@ def _video_layout(container: Any) -> list[tuple[object, list[Any]]]:
 
 
 def _frames_agree(own: Any, other: Any, index: int, times: list[int | None]) -> bool:
-    width, height = own.streams[index].width, own.streams[index].height
+    width, height = own.streams[index].codec_context.width, own.streams[index].codec_context.height
     affordable = max(VIDEO_PLACES, VIDEO_PIXELS_MAX // max(1, width * height))
     starts, count = [times[0] or 0] if times else [], len(times)
     if count > affordable:
