@@ -40,6 +40,7 @@ async def second_device(lab, first, name):
         return person_of(device.id) == person_of(first.id) and name in (each.name for each in at.peer.peers())
 
     await lab.until(lambda: all(is_known(each) for each in lab.devices if each.runs), "all know its name and owner")
+    await lab.until(lambda: any(view.own for view in first.peer.peers() if view.name == name), "it counts as own")
     return device
 
 
