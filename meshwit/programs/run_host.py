@@ -65,11 +65,6 @@ class RunVariables(NamedTuple):
     missing_locales: list[str]
 
 
-def run_environment(request: RunRequest, host: RunHost) -> dict[str, str]:
-    """The variables of a run on this device."""
-    return adapt_variables(request, host).variables
-
-
 def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     """Combine the caller's variables with those of this device."""
     own = dict(os.environ)

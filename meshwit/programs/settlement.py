@@ -16,15 +16,13 @@ from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.caller_folder import CallerFolder, PreparedRun
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.missing_programs import find_reported
-from meshwit.workspace.destination import AppliedAttempt, CompletionRecord, Destination
+from meshwit.workspace.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
-    Content,
     CopyFindings,
     EntryKind,
     PathEntry,
-    content_size,
-    open_content,
+    read_end,
 )
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.paths import below, parents, shown, status_of
@@ -74,7 +72,7 @@ class Settlement:
         run: PreparedRun,
         packed: Any,
         label: str,
-        record: Callable[[RunReply], CompletionRecord] = lambda _: CompletionRecord(),
+        record: Callable[[RunReply], CompletionRecord] = lambda _: NO_RECORD,
     ) -> SettledRun | RunCourse:
         """Handle a reply; call it once per attempt. Unless a course is returned, the result has been recorded.
 
@@ -117,7 +115,7 @@ class Settlement:
             changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
             findings=CopyFindings(),
         )
-        needs_check = not (attempt.is_home and not attempt.findings.is_approximate) and not reply.timed_out
+        needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
         outcome: AppliedAttempt | Discard
         if failure is not None and needs_check and policy.must_check(failure):
             outcome = check_findings(attempt) or Discard(
@@ -147,7 +145,7 @@ class Settlement:
     def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:
         is_home, findings, policy = run.is_pinned or reply.proof == self._folder.secret, reply.findings, self.policy
         if not is_home:
-            programs = findings.programs or find_reported(self._read_end(reply.stderr), self._folder.search_path)
+            programs = findings.programs or find_reported(self._read_errors(reply), self._folder.search_path)
             findings = msgspec.structs.replace(findings, programs=programs, seen={})
         return Attempt(
             changes=reply.changes,
@@ -169,16 +167,14 @@ class Settlement:
         """Equal for runs that fail in the same way on different inputs; None for a success."""
         if not reply.failure:
             return None
-        line = self._read_end(reply.stderr).strip().rpartition(b"\n")[2][-500:]
+        line = self._read_errors(reply).strip().rpartition(b"\n")[2][-500:]
         for value in run.values[:100]:
             line = line.replace(os.fsencode(value), b"")
         return reply.status, reply.error, re.sub(rb"\d+", b"", line)
 
-    def _read_end(self, content: Content) -> bytes:
+    def _read_errors(self, reply: RunReply) -> bytes:
         try:
-            with open_content(content, self._folder.store) as file:
-                file.seek(max(0, content_size(content) - _STDERR_BYTES))
-                return file.read(_STDERR_BYTES)
+            return read_end(reply.stderr, self._folder.store, _STDERR_BYTES)
         except OSError:
             return b""
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from meshwit.blob import BlobSource
 from meshwit.programs.messages import RunReply
-from meshwit.workspace.entries import Content, content_size, open_content
+from meshwit.workspace.entries import Content, read_end
 
 RANGE_VALUES_MAX: Final = 1_000_000
 SEARCHED_BYTES: Final = 16_000_000
@@ -54,9 +54,7 @@ def check_columns(*names: str) -> None:
 
 def output_text(content: Content, store: BlobSource) -> str:
     """The last `SEARCHED_BYTES` of an output. Raises OSError."""
-    with open_content(content, store) as file:
-        file.seek(max(0, content_size(content) - SEARCHED_BYTES))
-        return file.read().decode(errors="replace")
+    return read_end(content, store, SEARCHED_BYTES).decode(errors="replace")
 
 
 def result_row(reply: RunReply, patterns: Mapping[str, re.Pattern[str]], store: BlobSource) -> dict[str, Any]:

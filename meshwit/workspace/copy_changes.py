@@ -21,13 +21,12 @@ from meshwit.system import SYSTEM
 from meshwit.system.file_copies import read_ownership
 from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import CACHE_FOLDER, have_same_start, is_bytecode, parents, remove_tree, shown
-from meshwit.workspace.placeholders import OLD_ACCESS_NS, AccessRecording, Placeholders, reset_access_time
+from meshwit.workspace.placeholders import UNREAD_NS, AccessRecording, Placeholders, reset_access_time
 
 CHANGES_MAX: Final = 200_000
 TEXT_BYTES_MAX: Final = 256_000_000
 """Of an output in which the path of the copy is replaced."""
 _CLOCK_SLACK_NS: Final = 2 * 10**9
-_UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
 
 
 class LaidOut(NamedTuple):
@@ -63,7 +62,7 @@ def stamp_of(status: os.stat_result) -> tuple[int, ...]:
     """Equal if a path has not been changed, or followed in the case of a guard."""
     if stat.S_ISDIR(status.st_mode):
         return status.st_mode, status.st_uid, status.st_gid
-    is_guard = stat.S_ISLNK(status.st_mode) and status.st_mtime_ns < _UNREAD_NS
+    is_guard = stat.S_ISLNK(status.st_mode) and status.st_mtime_ns < UNREAD_NS
     return status.st_mode, status.st_size, status.st_mtime_ns, status.st_ctime_ns, is_guard and status.st_atime_ns
 
 
@@ -160,13 +159,13 @@ class ChangeFinder:
         top = self._folder.stat()
         self._found = dict(self._walk())
         for path, status in ((b".", top), *self._found.items()):
-            if path in self._watched and status.st_atime_ns > _UNREAD_NS and self._recording:
+            if path in self._watched and status.st_atime_ns > UNREAD_NS and self._recording:
                 is_recorded = self._recording.folders if stat.S_ISDIR(status.st_mode) else self._recording.files
                 self._missed += [path] if is_recorded and not self._is_replaced(path, status) else []
             if path == b".":
                 continue
             laid = self._placed.get(path)
-            is_read_decoy = laid and laid.entry.is_file and status.st_atime_ns > _UNREAD_NS
+            is_read_decoy = laid and laid.entry.is_file and status.st_atime_ns > UNREAD_NS
             if (
                 laid is None
                 or laid.stamp != stamp_of(status)
@@ -174,7 +173,7 @@ class ChangeFinder:
                 or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(laid, status))
             ):
                 self.touched.append(path)
-            elif self._recording and status.st_atime_ns > _UNREAD_NS and laid.entry.kind is EntryKind.FILE:
+            elif self._recording and status.st_atime_ns > UNREAD_NS and laid.entry.kind is EntryKind.FILE:
                 self._read.append(path)
                 reset_access_time(file := self._file(path), status)
                 self._placed[path] = laid._replace(stamp=stamp_of(file.lstat()))
@@ -290,7 +289,7 @@ class ChangeFinder:
 
     def _note_reads(self, path: bytes, status: os.stat_result | None) -> None:
         """`status` is None if the file is gone, which hides whether it was read."""
-        if status is None or status.st_atime_ns > _UNREAD_NS:
+        if status is None or status.st_atime_ns > UNREAD_NS:
             self._read.append(path)
         if status is None or status.st_atime_ns >= status.st_mtime_ns:
             self._read_back.append(path)

@@ -152,6 +152,13 @@ def open_content(content: Content, store: BlobSource) -> BinaryIO:
     return io.BytesIO(content) if isinstance(content, bytes) else content.bind(store).open()
 
 
+def read_end(content: Content, store: BlobSource, size: int) -> bytes:
+    """The last `size` bytes of content. Raises OSError."""
+    with open_content(content, store) as file:
+        file.seek(max(0, content_size(content) - size))
+        return file.read(size)
+
+
 def content_size(content: Content) -> int:
     """The number of bytes."""
     return len(content) if isinstance(content, bytes) else content.size

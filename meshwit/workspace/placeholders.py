@@ -25,6 +25,8 @@ from meshwit.workspace.entries import PathEntry
 
 OLD_ACCESS_NS: Final = 400_000_000 * 10**9
 """In 1982, which every disk can store. `relatime` updates an access time that is older than the last change."""
+UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
+"""A later access time shows a use. Disks round the old one, so it is not compared exactly."""
 FILL_S_MAX: Final = 20.0
 """Well below the time after which the kernel lets the waiting process continue."""
 _POLL_S: Final = 0.1
@@ -49,9 +51,7 @@ def probe_access_times(folder: Path) -> AccessRecording:
     file.read_bytes()
     os.listdir(folder)
     os.path.exists(link)
-    is_recorded = [
-        os.lstat(path).st_atime_ns > OLD_ACCESS_NS + 10**17 for path in (file, folder, link)[: 2 + has_guard]
-    ]
+    is_recorded = [os.lstat(path).st_atime_ns > UNREAD_NS for path in (file, folder, link)[: 2 + has_guard]]
     return AccessRecording(is_recorded[0], is_recorded[1], has_guard and is_recorded[2])
 
 

@@ -15,7 +15,7 @@ from meshwit.client.each.windows_paths import keep_backslashes
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import run_process, shell_arguments
-from meshwit.programs.run_host import RunHost, check_device, run_environment
+from meshwit.programs.run_host import RunHost, adapt_variables, check_device
 from meshwit.system import SYSTEM
 from meshwit.system.windows import Windows
 from meshwit.workspace.snapshots import FolderSnapshot, is_current
@@ -84,7 +84,7 @@ def test_system_folders_are_left_out_for_other_systems(monkeypatch):
 def test_a_program_of_system32_is_not_replaced_by_its_namesake(tmp_path):
     def check(caller):
         host, request = RunHost("far", None, tmp_path, False, caller), RunRequest(b"find x", programs=["find"])
-        check_device(request, host, run_environment(request, host)["PATH"])
+        check_device(request, host, adapt_variables(request, host).variables["PATH"])
 
     windows, linux = {"OS": "Windows_NT"}, {}
     check(windows if IS_WINDOWS else linux)

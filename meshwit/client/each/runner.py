@@ -31,7 +31,7 @@ from meshwit.programs.caller_folder import CommandOptions, PreparedRun
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.templates import Inputs, Template
-from meshwit.workspace.destination import CompletionRecord
+from meshwit.workspace.destination import NO_RECORD, CompletionRecord
 from meshwit.workspace.recovery import recovery_after_kill
 from meshwit.workspace.repeats import RunCourse, RunPlace
 
@@ -80,7 +80,7 @@ class EachPlan(NamedTuple):
     options: CommandOptions = CommandOptions()
     jobs: int = 0
     tries: int = 1
-    record: Callable[[EndedRun], CompletionRecord] = lambda _: CompletionRecord()
+    record: Callable[[EndedRun], CompletionRecord] = lambda _: NO_RECORD
 
 
 class _Try(NamedTuple):
@@ -254,7 +254,7 @@ class Runner:
             )
 
         def record(reply: RunReply) -> CompletionRecord:
-            return CompletionRecord() if is_retried(reply) else self._plan.record(one.ended(reply))
+            return NO_RECORD if is_retried(reply) else self._plan.record(one.ended(reply))
 
         outcome: SettledRun | RunCourse
         if isinstance(error := self._find_error(future), StreamEndedError) and one.discarded:
