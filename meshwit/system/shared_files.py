@@ -1,12 +1,13 @@
 """Files that one program replaces or removes while others read them.
 
 Windows refuses to replace or remove an open file, and to open one that is being replaced. Readers and virus scanners
-hold a file only briefly, so each operation is retried there for half a second.
+hold a file only briefly, so each operation is retried there for about half a second.
 """
 
 from __future__ import annotations
 
 import os
+import random
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -15,8 +16,10 @@ from typing import Final, TypeVar
 from meshwit.system import SYSTEM
 
 T = TypeVar("T")
-_TRIES: Final = 50
-_WAIT_S: Final = 0.01
+_TRIES: Final = 100
+_WAIT_MAX_S: Final = 0.01
+_RANDOM: Final = random.Random()
+"""A generator of its own, because the user's code may have seeded the shared one."""
 
 
 def replace_file(source: Path | str, target: Path) -> None:
@@ -53,10 +56,13 @@ def read_start(path: Path, bytes_max: int) -> bytes:
 
 
 def _retry(call: Callable[[], T]) -> T:
-    """The result of the call, repeated while Windows refuses it."""
+    """The result of the call, repeated while Windows refuses it.
+
+    Waits are random. Equal ones fall into step with a reader that polls, and then every try finds the file open.
+    """
     for _ in range(0 if SYSTEM.can_remove_open_files else _TRIES):
         try:
             return call()
         except PermissionError:
-            time.sleep(_WAIT_S)
+            time.sleep(_RANDOM.uniform(0, _WAIT_MAX_S))
     return call()

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
+import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from meshwit.peer.control import runtime_file
-from meshwit.system import SYSTEM
+from meshwit.system import SYSTEM, shared_files
 from meshwit.system.shared_files import read_start, replace_file, replace_with_same_content
 
 
@@ -24,15 +27,36 @@ def test_a_reader_sees_the_old_or_the_new_content(tmp_path):
             seen.add(read_start(target, 2000))
             ends.wait(0.001)
 
-    reader = threading.Thread(target=read)
-    reader.start()
-    for number in range(300):
-        beside = tmp_path / "beside"
-        beside.write_bytes(str(number % 10).encode() * 1000)
-        replace_file(beside, target)
-    ends.set()
-    reader.join()
+    with ThreadPoolExecutor(1) as pool:
+        reader = pool.submit(read)
+        try:
+            for number in range(300):
+                beside = tmp_path / "beside"
+                beside.write_bytes(str(number % 10).encode() * 1000)
+                replace_file(beside, target)
+        finally:
+            ends.set()
+        reader.result()
     assert seen <= {str(number).encode() * 1000 for number in range(10)}
+
+
+@pytest.mark.parametrize("period_s", [0.001, 0.0025, 0.01])
+def test_retries_do_not_fall_into_step_with_a_reader_that_polls(tmp_path, monkeypatch, period_s):
+    waits, replace, state = [], os.replace, random.getstate()
+
+    def replace_unless_open(source, target):
+        if (sum(waits) / period_s + 0.25) % 1 < 0.5:
+            raise PermissionError("the reader has the file open for half of each period")
+        replace(source, target)
+
+    (tmp_path / "new").write_bytes(b"new")
+    with monkeypatch.context() as windows:
+        windows.setattr(SYSTEM, "can_remove_open_files", False)
+        windows.setattr(os, "replace", replace_unless_open)
+        windows.setattr(shared_files, "time", SimpleNamespace(sleep=waits.append))
+        replace_file(tmp_path / "new", tmp_path / "file")
+    assert waits and (tmp_path / "file").read_bytes() == b"new"
+    assert random.getstate() == state
 
 
 @pytest.mark.parametrize(("owner", "name"), [(os, "replace"), (Path, "open")], ids=["writing", "reading"])
