@@ -12,11 +12,14 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
+
+import pytest
 
 from tests.mesh.devices import ROOT
 from tests.netlab import Netlab, missing
-from tests.systems.guests import GUESTS, build_folder
+from tests.systems.guests import GUESTS, WINE_ENDED, build_folder
 
 HERE = Path(__file__).parent
 TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis")
@@ -33,8 +36,8 @@ def build(system: str, *, full: bool) -> int:
 
 
 def run_scenarios(system: str, *, full: bool) -> int:
-    """Run the mixed mesh. Returns the exit code."""
-    command = [sys.executable, "-m", "pytest", "-v", HERE / "scenarios.py", "-m", "" if full else "not long"]
+    """Run the mixed mesh up to the first failure, after which each test could wait for long. Returns the exit code."""
+    command = [sys.executable, "-m", "pytest", "-vx", HERE / "scenarios.py", "-m", "" if full else "not long"]
     return subprocess.call(command, env=os.environ | {"MESHWIT_TEST_GUEST": system}, cwd=ROOT)
 
 
@@ -42,13 +45,24 @@ def run_suite(system: str, arguments: list[str]) -> int:
     """Run pytest with the Python of a system, on a network of its own. Returns the exit code."""
     with tempfile.TemporaryDirectory() as folder, Netlab(1) as lab:
         guest = GUESTS[system](lab.host(0), Path(folder) / "guest", "guest")
-        guest.boot()
         environment = {name: value for name, value in guest.environment.items() if not name.startswith("MESHWIT_")}
-        process = guest.host.popen(
-            [guest.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments],
-            env=environment, cwd=ROOT, stdin=subprocess.DEVNULL,
-        )  # fmt: skip
-        return process.wait()
+        command = [guest.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
+        try:
+            guest.boot()
+            return guest.host.popen(command, env=environment, cwd=ROOT, stdin=subprocess.DEVNULL).wait()
+        except pytest.exit.Exception as error:
+            print(error, file=sys.stderr)
+            return error.returncode
+        finally:
+            guest.cut_power()
+
+
+def repeat_if_wine_ends(run: Callable[[], int]) -> int:
+    """Run tests, and once more if Wine's server ended during them. Returns the exit code."""
+    if (code := run()) != WINE_ENDED:
+        return code
+    print("running these tests again, because Wine's server ended", file=sys.stderr)
+    return run()
 
 
 def main() -> int:
@@ -63,11 +77,12 @@ def main() -> int:
     if options.system != "android" and (code := build(options.system, full=options.full)):
         return code
     if selected:
-        return run_suite(options.system, selected)
-    code = run_scenarios(options.system, full=options.full)
+        return repeat_if_wine_ends(lambda: run_suite(options.system, selected))
+    code = repeat_if_wine_ends(lambda: run_scenarios(options.system, full=options.full))
     if options.system == "android":  # the tests themselves use what the imitation denies
         return code
-    suite_code = run_suite(options.system, ["-n", "2", "--dist", "loadfile"] if options.full else list(SHORT_SUITE))
+    arguments = ["-n", "2", "--dist", "loadfile"] if options.full else list(SHORT_SUITE)
+    suite_code = repeat_if_wine_ends(lambda: run_suite(options.system, arguments))
     return code or suite_code
 
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
+import threading
 from pathlib import Path
 from typing import Any
 
 import msgspec
+import pytest
 
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
@@ -20,6 +23,8 @@ from tests.netlab import Host
 
 PATIENCE_S = 900.0
 """Emulation is up to twenty times slower than native code."""
+WINE_ENDED = 75
+"""The exit code of tests that were abandoned because Wine's server ended."""
 TERMUX = Path(__file__).parent / "termux"
 ADOPT_SCORES = """
 import json, pathlib
@@ -136,6 +141,8 @@ class WindowsGuest(Guest):
         self._built = build_folder("windows")
         self.python = str(self._built / "python")
         self._prefix = folder / "wine"
+        self._has_power = False
+        self._watcher: threading.Thread | None = None
         shared = shutil.ignore_patterns("windows", "wineserver", "com?")
         shutil.copytree(self._built / "prefix", self._prefix, symlinks=True, ignore=shared)
         (self._prefix / "drive_c" / "windows").symlink_to(self._built / "prefix" / "drive_c" / "windows")
@@ -152,9 +159,33 @@ class WindowsGuest(Guest):
         }
 
     def boot(self) -> None:
-        quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
-        for command in ([str(self._built / "inside"), "/usr/lib/wine/wineserver64", "-p"], [self.python, "-V"]):
-            assert self.host.popen(command, env=self.environment, **quiet).wait(PATIENCE_S) == 0, command
+        """Start Wine's server. If it ends unasked, its programs wait forever, so the tests are abandoned."""
+        options = {"env": self.environment, "stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
+        errors, server_errors = os.pipe()
+        command = [str(self._built / "inside"), "/usr/lib/wine/wineserver64", "-p"]
+        starter = self.host.popen(command, stderr=server_errors, **options)
+        os.close(server_errors)
+        assert starter.wait(PATIENCE_S) == 0, os.read(errors, 4096)
+        printed: list[str] = []
+
+        def watch() -> None:
+            with open(errors, errors="replace") as stream:
+                printed.extend(stream)
+            if self._has_power:
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        signal.signal(signal.SIGUSR1, lambda *_: pytest.exit(f"Wine's server ended; it printed {printed}", WINE_ENDED))
+        self._has_power = True
+        self._watcher = threading.Thread(target=watch, daemon=True)
+        self._watcher.start()
+        assert self.host.popen([self.python, "-V"], stderr=subprocess.DEVNULL, **options).wait(PATIENCE_S) == 0
+
+    def cut_power(self) -> None:
+        """Also waits for the server's end, since the next one needs its lock."""
+        self._has_power = False
+        super().cut_power()
+        if self._watcher is not None:
+            self._watcher.join(PATIENCE_S)
 
     def type(self, line: str) -> None:
         assert self._keyboard is not None
