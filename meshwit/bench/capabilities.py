@@ -53,12 +53,17 @@ def checked_properties(properties: Mapping[str, str]) -> dict[str, str]:
     return dict(properties)
 
 
-def _system() -> dict[str, object]:
+def find_arch() -> str:
+    """The value of `arch`."""
     machine = platform.machine().lower()
+    return _ARCHITECTURES.get(machine, machine)
+
+
+def _system() -> dict[str, object]:
     return {
         "os": SYSTEM.name,
         "os.version": SYSTEM.version(),
-        "arch": _ARCHITECTURES.get(machine, machine),
+        "arch": find_arch(),
         "cpu.cores": usable_cores(),
         "memory": usable_memory_bytes(),
         "python": platform.python_version(),

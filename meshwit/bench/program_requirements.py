@@ -21,7 +21,7 @@ FINDS_PROGRAMS: Final = "programs"
 """Capability of a device that looks programs up on request."""
 _OURS: Final = frozenset({
     "os", "arch", "cpu", "memory", "gpu", "python", "hostname", "peer", "mine", "home", "sandbox", "runs_code",
-    "blender",
+    "blender", "file_view",
 })  # fmt: skip
 
 

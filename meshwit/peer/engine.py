@@ -28,6 +28,7 @@ from meshwit.bench.resources import (
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, DEFAULT_BYTES_MAX
+from meshwit.file_view.support import view_capabilities
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
@@ -60,7 +61,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
-from meshwit.peer.system.home import PROMISED_FOLDER
+from meshwit.peer.system.home import PROMISED_FOLDER, default_folder
 from meshwit.peer.system.wakefulness import awake_while
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import first_package_change
@@ -194,6 +195,8 @@ class JobEngine:
         self.capabilities = {"peer": self.name, FINDS_PROGRAMS: True} | found | allowed | supply.capabilities()
         self.capabilities |= settings.sandbox.capabilities() if settings.sandbox else {}
         self.capabilities |= {BUILDS_ENVIRONMENTS: True} if settings.environments_bytes else {}
+        if not isinstance(self.mesh, NoMesh):  # alone, a run simply tries
+            self.capabilities |= await loop.run_in_executor(None, view_capabilities)
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
@@ -241,6 +244,7 @@ class JobEngine:
             pool_options=self._pool_options,
             sandbox=settings.sandbox,
             environments_bytes=settings.environments_bytes,
+            private=[default_folder(), *([settings.journal] if settings.journal else [])],
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(self.device, self.mesh)

@@ -28,6 +28,7 @@ from meshwit.bench.resources import (
 )
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS
 from meshwit.extras import install_command
+from meshwit.file_view.support import view_capabilities
 from meshwit.lazy import is_installed
 from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control import runtime_file
@@ -312,6 +313,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         {"peer": name, "peer.started": int(time.time()), FINDS_PROGRAMS: True}
         | ({ENDS_AT: int(options.ends_at)} if options.ends_at else {})
         | device_supply(options.resources or {}, known_gpus().found).capabilities()
+        | view_capabilities()
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )

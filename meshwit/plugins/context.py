@@ -10,7 +10,7 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.ledger import (
@@ -50,6 +50,7 @@ class Context:
         device: the name of this device; `is_remote` if another one leads the job.
         job: the job's id, on the device that leads it.
         variables: the environment that the caller of `meshwit each` shares with this device.
+        view_access: the fields of the step's `ViewAccess`, if its programs can have a file view.
         run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
     """
 
@@ -83,6 +84,7 @@ class Context:
         self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False
         self.device = self.job = ""
         self.variables: dict[str, str] = {}
+        self.view_access: Any = None
         self.run_request: object = None
         self.run_reply: object = None
         self._progress = progress

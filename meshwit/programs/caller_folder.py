@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.blob import BlobSource
+from meshwit.file_view.support import ViewTerms
 from meshwit.model.job_environment import folder_variables
 from meshwit.programs.command_needs import CommandNeeds, function_variable
 from meshwit.programs.messages import Packed, RunRequest, pack
@@ -43,6 +44,7 @@ class CommandOptions(NamedTuple):
         variables: further variables and functions that reach other people's devices too.
         in_place: run in the folder itself.
         allows_repeats: a run whose attempt is discarded may run again.
+        local_paths: these are each device's own.
     """
 
     include: Sequence[str] = ()
@@ -50,6 +52,7 @@ class CommandOptions(NamedTuple):
     in_place: bool = False
     timeout_s: float | None = None
     allows_repeats: bool = True
+    local_paths: tuple[bytes, ...] = ()
 
 
 class PreparedRun(NamedTuple):
@@ -57,7 +60,9 @@ class PreparedRun(NamedTuple):
 
     Attributes:
         seen: the folder as another device will see it.
-        is_pinned: only the caller's device can run it.
+        is_pinned: without a view, only the caller's device can run it.
+        has_view: it runs in a view where one is possible.
+        patterns: those of its command.
         why_in_place: completes "it ...", if that was not asked for.
         append_only, overwritten: see `Attempt`.
     """
@@ -72,6 +77,13 @@ class PreparedRun(NamedTuple):
     why_in_place: str
     append_only: frozenset[bytes]
     overwritten: frozenset[bytes]
+    has_view: bool = False
+    patterns: Sequence[bytes] = ()
+
+    @property
+    def is_private(self) -> bool:
+        """Whether its changes may be kept from the folder until it ends."""
+        return self.has_view or not self.in_place
 
 
 class CallerFolder:
@@ -84,6 +96,7 @@ class CallerFolder:
     Attributes:
         token: identifies the job in requests.
         secret: see `HOME_VARIABLE`.
+        view: the terms on which runs may use a file view; None if they use copies.
         is_unrestricted: the job asks for no special device, so runs must not depend on the programs or folders in which
             other devices differ from this one.
     """
@@ -97,6 +110,7 @@ class CallerFolder:
     ) -> None:
         self.folder, self.store, self.audience = folder, store, audience
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
+        self.view: ViewTerms | None = None
         self.search_path = environment.get("PATH")
         self._environment, self.is_unrestricted = environment, False
         self._locale = {name: value for name, value in environment.items() if _CHANGES_OUTPUT.fullmatch(name)}
@@ -144,17 +158,24 @@ class CallerFolder:
         *,
         course: RunCourse = FIRST_COURSE,
         audience: Audience | None = None,
+        may_be_copied: bool = True,
     ) -> PreparedRun:
-        """Read what a command needs. Raises ValueError or OSError."""
+        """Read what a command needs. Raises ValueError or OSError.
+
+        Args:
+            may_be_copied: it may go to another device that has no view.
+        """
         audience = self.audience if audience is None else audience
-        needs = CommandNeeds(command, self.folder, self._environment, values)
+        needs = CommandNeeds(command, self.folder, self._environment, values, options.local_paths)
         is_alone = course.place is RunPlace.IN_PLACE
+        has_view = bool(self.view) and course.may_view and not (options.in_place or is_alone or needs.names_device)
+        is_for_views = has_view and not may_be_copied
         view, patterns, fields = FolderView([], {}), [], dict[str, Any]()
         why, number = course.cause if is_alone else "", self._number
         try:
             if not (options.in_place or is_alone):
                 patterns = self._patterns(needs, options, course.extra)
-                if audience < Audience.HOME:
+                if audience < Audience.HOME and not is_for_views:
                     sent = patterns if course.place is RunPlace.ANYWHERE else self._patterns(needs, options, ())
                     view, fields = self._read_for_others(needs, sent, audience)
         except NotPortableError as reason:
@@ -162,7 +183,7 @@ class CallerFolder:
         except OSError as reason:
             why, is_alone = f"has files that cannot be copied ({reason})", True
         in_place = options.in_place or bool(why)
-        is_pinned = in_place or audience >= Audience.HOME
+        is_pinned = in_place or audience >= Audience.HOME or is_for_views
         request = RunRequest(
             command=os.fsencode(command),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -181,9 +202,11 @@ class CallerFolder:
             named=list(map(os.fsencode, needs.paths)),
             patterns=list(map(os.fsencode, patterns)),
             is_partial=view.is_partial,
-            is_fenced=self.is_unrestricted and options.allows_repeats,
+            is_fenced=self.is_unrestricted and options.allows_repeats and not options.local_paths,
             is_final=not options.allows_repeats,
             alone=is_alone,
+            view=self.view if has_view else None,
+            local_paths=options.local_paths,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -198,6 +221,8 @@ class CallerFolder:
             why_in_place=why,
             append_only=frozenset(os.fsencode(path) for path in needs.append_only if path not in needs.paths),
             overwritten=frozenset(os.fsencode(path) for path in needs.rewritten if path not in needs.operands),
+            has_view=has_view,
+            patterns=list(map(os.fsencode, needs.patterns)),
         )
 
     def request_leftovers(self) -> Packed:

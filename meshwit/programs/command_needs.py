@@ -37,20 +37,30 @@ def function_variable(name: str) -> str:
 
 
 class CommandNeeds:
-    """What one command names.
+    """What one command names, apart from the `local_paths`, which are each device's own.
 
     Attributes:
         paths, patterns: relative to the folder; they need not exist.
         append_only: the targets of `>>`.
         rewritten: the targets of `>`.
         outside: the first path that it names outside the folder or by an absolute path, or empty.
+        names_device: it names a path below `/dev`, `/proc` or `/sys`, which a view takes from its own device.
         variables: the caller's variables and functions that it uses.
         program: its first word, unless the shell provides that itself.
         operands: the paths that it names other than as the target of `>` or `>>`.
         programs: all words that it runs by name.
     """
 
-    def __init__(self, command: str, folder: Path, environment: Mapping[str, str], values: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        command: str,
+        folder: Path,
+        environment: Mapping[str, str],
+        values: Sequence[str] = (),
+        local_paths: Sequence[bytes] = (),
+    ) -> None:
+        self._local = tuple(os.fsdecode(path).replace(os.sep, "/") + "/" for path in local_paths)
+        self.names_device = False
         self.paths: dict[str, None] = {}
         self.patterns: dict[str, None] = {}
         self.append_only: dict[str, None] = {}
@@ -118,6 +128,9 @@ class CommandNeeds:
         known = text.partition(UNKNOWN)[0].replace(os.sep, "/")
         if not known or _ON_EVERY_DEVICE.fullmatch(text):
             return []
+        if self._local and f"{os.path.expanduser(known)}/".startswith(self._local):
+            return []
+        self.names_device |= known.startswith(("/dev/", "/proc/", "/sys/"))
         if root := re.match(r"~[^/]*|/[^/]+|/$|[A-Za-z]:/", known):  # it does not exist for `sed /x/d`
             if os.path.isabs(top := os.path.expanduser(root[0])) and os.path.lexists(top):
                 self.outside = self.outside or known

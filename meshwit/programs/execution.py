@@ -8,23 +8,29 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
-import time
-from collections.abc import Callable
+from collections.abc import Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from meshwit.blob import Blob
+from meshwit.file_view.support import TURNED_OFF, NoViewError, is_wanted
+from meshwit.lazy import lazy_module
 from meshwit.programs.home_copy import HomeCopy
 from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
-from meshwit.programs.process import run_process, shell_arguments
-from meshwit.programs.run_host import RunHost, adapt_variables, check_device, check_variables, rebase_variables
+from meshwit.programs.program_run import ProgramRun, read_errors
+from meshwit.programs.run_host import (
+    RunHost,
+    adapt_variables,
+    check_device,
+    check_variables,
+    rebase_variables,
+)
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.workspace.copies import KeptWorkspace, Workspace
-from meshwit.workspace.copy_changes import replace_root
 from meshwit.workspace.entries import ContentPacker, open_content
 from meshwit.workspace.journal import hold_lock, lock_path
 from meshwit.workspace.leftovers import collect_leftovers, marked_attempt
@@ -32,14 +38,11 @@ from meshwit.workspace.parent_folders import Lineage
 from meshwit.workspace.snapshots import NotPortableError
 from meshwit.workspace.validation import Attempt, check_findings
 
-LOGGED_BYTES: Final = 2000
-"""The end of each output stream that goes into the job's log."""
-EXAMINED_BYTES: Final = 16 * 1024
-"""The end of stderr in which a write that was denied is looked for."""
-FULL_BYTES: Final = 64 * 1024
-"""With less free space after a run, its files may be cut short."""
-SHUTDOWN_S: Final = 3.0
-"""Delay after SIGTERM. If the whole device is stopping, the run then counts as lost instead of failed."""
+if TYPE_CHECKING:
+    from meshwit.programs import view_runs
+else:
+    view_runs = lazy_module("meshwit.programs.view_runs")
+
 NESTING_VARIABLE: Final = "MESHWIT_RUN_NESTING"
 """A run that holds a folder's lock may start a job there, whose runs need another lock."""
 _workspace: Final = KeptWorkspace()
@@ -54,22 +57,40 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
     if request.wants_leftovers:
         reply = RunReply(changes=collect_leftovers(host.scratch, request.job, ContentPacker(host.store)))
     else:
-        reply = _Execution(request, host, log=log).perform()
+        reply = _Execution(request, host, packed[1], log=log).perform()
     contents = [reply.stdout, reply.stderr, *(change.content for change in reply.changes.values())]
     return reply, pack(reply, contents, host.store)
 
 
 class _Execution:
-    def __init__(self, request: RunRequest, host: RunHost, *, log: bool) -> None:
-        self._request, self._host, self._logs = request, host, log
-        self._environment, _, self._missing_locales = adapt_variables(request, host)
+    def __init__(self, request: RunRequest, host: RunHost, blobs: Sequence[Blob] = (), *, log: bool) -> None:
+        self._request, self._host, self._blobs, self._logs = request, host, blobs, log
+        self._environment, _, missing_locales = adapt_variables(request, host)
         self._environment.pop(HOME_VARIABLE, None)
-        self._proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
+        proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
         self._home = Path(folder) if folder else None
-        self._packer, self._denied = ContentPacker(host.store), b""
+        self._program = ProgramRun(request, host, self._environment, proof, missing_locales, logs=log)
+        self._denied = b""
 
     def perform(self) -> RunReply:
+        request = self._request
+        if missing := next((path for path in request.local_paths if not os.path.exists(path)), None):
+            raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
+        if request.view is None:
+            return self._perform_without_view()
+        try:
+            if not is_wanted(os.environ):
+                raise NoViewError(TURNED_OFF)
+            return view_runs.run_in_view(self._program, self._home if self._host.is_home else None)
+        except NoViewError as reason:
+            if request.view.is_required:
+                raise OSError(f"it cannot mount a file view: {reason}") from None
+            if self._host.view_access and not self._host.is_home:
+                view_runs.fetch_skipped(self._host, self._blobs)
+            return msgspec.structs.replace(self._perform_without_view(), why_no_view=str(reason))
+
+    def _perform_without_view(self) -> RunReply:
         request, why_in_place = self._request, ""
         check_device(request, self._host, self._environment.get("PATH"))
         if not request.in_place:
@@ -84,7 +105,7 @@ class _Execution:
                 stack.enter_context(hold_lock(lock_path(self._home, f"runs{nesting}")))
                 self._environment[NESTING_VARIABLE] = f"{nesting}+"
             workspace = stack.enter_context(_workspace.use(self._host.scratch, self._host.store))
-            reply = msgspec.structs.replace(self._run(workspace, self._home), why_in_place=why_in_place)
+            reply = msgspec.structs.replace(self._program.run(workspace.private, self._home), why_in_place=why_in_place)
             return self._finish(reply, workspace, in_copy=False)
 
     def _lay_out(self, workspace: Workspace) -> str:
@@ -116,63 +137,24 @@ class _Execution:
             marked_attempt(workspace.private, workspace.folder, request.job),
             workspace.watching([*request.files, *request.named]) as on_start,
         ):
-            run = partial(self._run, workspace, workspace.folder, on_start)
+            run = partial(self._program.run, workspace.private, workspace.folder, on_start)
             if request.is_fenced and not self._host.is_home:
                 reply, was_fenced = _fence.call(run, request.job, self._host.scratch, self._environment)
             else:
                 reply, was_fenced = run(), False
-        errors = _read_end(workspace.private / "stderr", EXAMINED_BYTES) if was_fenced else b""
+        errors = read_errors(workspace.private) if was_fenced else b""
         if errors and reply.exit_code and _fence.open_if_needed(request.job, errors):
             _workspace.discard()
-            return _Execution(request, self._host, log=self._logs).perform()
+            return _Execution(request, self._host, log=self._logs)._perform_without_view()
         self._denied = find_denied_path(errors)
         return self._finish(reply, workspace, in_copy=True)
-
-    def _run(
-        self, workspace: Workspace, folder: Path, on_start: Callable[[Callable[[], None]], None] | None = None
-    ) -> RunReply:
-        request, host = self._request, self._host
-        arguments = shell_arguments(os.fsdecode(request.command), self._environment.get("PATH"))
-        stdin = Path(os.devnull)
-        if not isinstance(request.stdin, bytes):
-            stdin = request.stdin.bind(host.store).path
-        elif request.stdin:
-            (stdin := workspace.private / "stdin").write_bytes(request.stdin)
-        with contextlib.ExitStack() as stack:
-            streams = [stack.enter_context(stdin.open("rb", buffering=0))]
-            streams += [stack.enter_context(open(workspace.private / name, "ab", 0)) for name in ("stdout", "stderr")]
-            stack.callback(os.umask, os.umask(request.umask & 0o077))
-            started, began = time.time(), time.monotonic()
-            ended = run_process(arguments, folder, self._environment, streams, request.timeout_s, on_start=on_start)
-        if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
-            time.sleep(SHUTDOWN_S)
-        reply = RunReply(
-            exit_code=max(0, ended.code),
-            signal=max(0, -ended.code),
-            started=started,
-            seconds=time.monotonic() - began,
-            device=host.name,
-            left_processes=ended.left_processes,
-            timed_out=ended.timed_out,
-            proof=self._proof,
-            missing_locales=self._missing_locales,
-        )
-        return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
 
     def _finish(self, reply: RunReply, workspace: Workspace, *, in_copy: bool) -> RunReply:
         request = self._request
         try:
-            if shutil.disk_usage(workspace.private).free < FULL_BYTES:
-                raise OSError(f"the disk of {self._host.scratch} is full")
             real_root = os.fsencode(self._home.drive) if self._home else request.real_root
-            for name in ("stdout", "stderr"):
-                if (file := workspace.private / name).stat().st_size:
-                    if in_copy and real_root is not None:
-                        replace_root(file, os.fsencode(workspace.root), real_root)
-                    reply = msgspec.structs.replace(reply, **{name: self._packer.file(file, file.stat().st_size)})
-                    if self._logs:
-                        _log_end(file)
-                    file.unlink()
+            roots = (os.fsencode(workspace.root), real_root) if in_copy and real_root is not None else None
+            reply = self._program.add_output(reply, workspace.private, roots)
             is_unfinished = reply.timed_out or reply.signal
             if in_copy and ((is_unfinished and not request.job) or (reply.exit_code and not request.keep_failed)):
                 _workspace.discard()
@@ -187,7 +169,7 @@ class _Execution:
     def _add_changes(self, reply: RunReply, workspace: Workspace, real_root: bytes | None) -> RunReply:
         request = self._request
         changes, missed, findings = workspace.collect(
-            self._packer, set(request.append_only), set(request.rewritten), real_root=real_root
+            self._program.packer, set(request.append_only), set(request.rewritten), real_root=real_root
         )
         findings = msgspec.structs.replace(
             findings,
@@ -198,14 +180,3 @@ class _Execution:
         if not request.job and (discard := check_findings(Attempt(changes, {}, findings, missed))):
             raise ValueError(f"it {discard.detail}")
         return msgspec.structs.replace(reply, changes=changes, missed=missed, findings=findings)
-
-
-def _read_end(file: Path, size: int) -> bytes:
-    with file.open("rb") as output:
-        output.seek(max(0, file.stat().st_size - size))
-        return output.read(size)
-
-
-def _log_end(file: Path) -> None:
-    if b"\0" not in (end := _read_end(file, LOGGED_BYTES)):
-        print(end.decode(errors="replace").removesuffix("\n"))

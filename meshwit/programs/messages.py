@@ -5,13 +5,16 @@ Paths and commands are bytes, since file names need not be valid Unicode. Paths 
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable
 from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.file_view.support import ViewTerms
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
+from meshwit.workspace.observations import Observations
 
 T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
@@ -46,6 +49,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         is_fenced: the caller's device can repeat it, so it should not write to another device's own folders.
         alone: with `in_place`, wait for other such runs in the folder.
         wants_leftovers: run nothing, and return the new files of the job's interrupted runs.
+        view: it runs in a file view where one is possible. The other fields then describe the fallback.
+        local_paths: these are each device's own.
         folder_variables: the entries of variables with paths in the folder; see `job_environment.folder_variables`.
     """
 
@@ -76,6 +81,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     alone: bool = False
     wants_leftovers: bool = False
     folder_variables: dict[bytes, list[bytes]] = {}
+    view: ViewTerms | None = None
+    local_paths: tuple[bytes, ...] = ()
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -86,7 +93,9 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         error: why it has no result of its own, such as a timeout.
         missed: omitted paths that it tried to use.
         left_processes: processes outlived it, and were killed.
-        proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device.
+        proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device; see also `derive_view_proof`.
+        observations: if it ran in a file view.
+        why_no_view: why a device that should have mounted one could not.
         why_in_place: completes "it ...", if the caller's device could not copy the folder.
         missing_locales: the caller's locales that the device replaced by a neutral one.
     """
@@ -107,6 +116,8 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     proof: str = ""
     why_in_place: str = ""
     missing_locales: list[str] = []
+    observations: Observations | None = None
+    why_no_view: str = ""
 
     @property
     def status(self) -> int:
@@ -123,6 +134,11 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     def failed(self, error: str) -> RunReply:
         """The same output, with an error and no changes."""
         return msgspec.structs.replace(self, exit_code=-1, error=error, changes={})
+
+
+def derive_view_proof(secret: str) -> str:
+    """The `RunReply.proof` of another device to which the caller's peer has served its files."""
+    return hashlib.sha256(secret.encode()).hexdigest()
 
 
 def pack(message: RunRequest | RunReply, contents: Iterable[Content | None], store: BlobSource) -> Packed:

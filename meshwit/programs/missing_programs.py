@@ -37,7 +37,7 @@ def select_installed(names: Iterable[str], search_path: str | None) -> list[str]
 
 
 def find_reported(stderr: bytes, search_path: str | None) -> list[str]:
-    """The programs of this device that a shell on another one has reported as not found."""
+    """The programs of this device that a shell with other programs has reported as not found."""
     return select_installed(dict.fromkeys(map(shown, _NOT_FOUND.findall(stderr))), search_path)
 
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import IO, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple, Protocol
 
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
@@ -29,6 +29,24 @@ class ProcessEnd(NamedTuple):
     code: int
     timed_out: bool
     left_processes: bool
+
+
+class RunningProcess(Protocol):
+    """What is needed of a `subprocess.Popen`."""
+
+    pid: int
+    returncode: Any
+
+    def wait(self, timeout: float | None = None) -> int: ...
+
+
+class Spawner(Protocol):
+    """Starts processes in a view; see `LauncherLink`."""
+
+    def spawn(
+        self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str], descriptors: Sequence[int]
+    ) -> RunningProcess: ...
+    def end_descendants(self, linger_s: float) -> bool: ...
 
 
 @lru_cache(8)
@@ -49,10 +67,15 @@ def shell_arguments(command: str, search_path: str | None) -> list[str]:
 
 
 def run_process(
-    arguments: Sequence[str], folder: Path, environment: Mapping[str, str], streams: Sequence[IO[bytes]],
-    timeout_s: float | None, on_start: Callable[[Callable[[], None]], None] | None = None,
-) -> ProcessEnd:  # fmt: skip
-    """Run a process with these standard streams until it ends. Raises OSError if it cannot start."""
+    arguments: Sequence[str],
+    folder: Path,
+    environment: Mapping[str, str],
+    streams: Sequence[IO[bytes]],
+    timeout_s: float | None,
+    on_start: Callable[[Callable[[], None]], None] | None = None,
+    launcher: Spawner | None = None,
+) -> ProcessEnd:
+    """Run a process with these standard streams until it ends, in a view if there is a `launcher`. Raises OSError."""
     timed_out = threading.Event()
     with contextlib.ExitStack() as stack:
         if SYSTEM.shell_alters_arguments:
@@ -60,10 +83,21 @@ def run_process(
         lifeline = os.pipe() if SYSTEM.has_lifeline else ()
         for end in reversed(lifeline):
             stack.callback(os.close, end)
-        process = subprocess.Popen(
-            arguments, cwd=folder, env=environment, stdin=streams[0], stdout=streams[1], stderr=streams[2],
-            pass_fds=lifeline[:1], **SYSTEM.own_group_options,
-        )  # fmt: skip
+        process: RunningProcess
+        if launcher is not None:
+            descriptors = [*(stream.fileno() for stream in streams), *lifeline[:1]]
+            process = launcher.spawn(arguments, folder, environment, descriptors)
+        else:
+            process = subprocess.Popen(
+                arguments,
+                cwd=folder,
+                env=environment,
+                stdin=streams[0],
+                stdout=streams[1],
+                stderr=streams[2],
+                pass_fds=lifeline[:1],
+                **SYSTEM.own_group_options,
+            )
         stack.callback(_end, process, threading.Event())
         if lifeline:
             SYSTEM.die_when_closed(lifeline[0], process.pid)
@@ -77,6 +111,9 @@ def run_process(
             stack.callback(timer.join)
             stack.callback(timer.cancel)
         code = process.wait()
+        if launcher is not None:  # it also finds those that have left the group
+            is_left = launcher.end_descendants(LINGER_S if code >= 0 else 0)
+            return ProcessEnd(code, timed_out.is_set(), is_left and code >= 0)
         until = time.monotonic() + (LINGER_S if code >= 0 else 0)
         while (is_left := SYSTEM.group_exists(process.pid)) and time.monotonic() < until:
             time.sleep(0.01)
@@ -96,7 +133,7 @@ def _command_in_file(arguments: Sequence[str]) -> Iterator[Sequence[str]]:
         yield [arguments[0], file.as_posix()]
 
 
-def _kill(process: subprocess.Popen[bytes]) -> None:
+def _kill(process: RunningProcess) -> None:
     family = SYSTEM.descendants(process.pid) if process.returncode is None else []
     SYSTEM.end_group(process.pid, force=True)
     for member in family:  # some may have left the group
@@ -104,7 +141,7 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
             member.kill()
 
 
-def _end(process: subprocess.Popen[bytes], timed_out: threading.Event) -> None:
+def _end(process: RunningProcess, timed_out: threading.Event) -> None:
     if process.returncode is not None:
         return
     timed_out.set()

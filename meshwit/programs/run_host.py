@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
+from meshwit.file_view.support import ViewAccess
 from meshwit.model.job_environment import IN_RUN_VARIABLE, adopt_variables, has_missing_path
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import shell_arguments
@@ -42,6 +43,7 @@ class RunHost(NamedTuple):
         is_home: it is the caller's device.
         variables: those of the caller that this device may know.
         is_own: it belongs to the caller's owner.
+        view_access: None if its peer offers the step no view, or if there is no mesh.
     """
 
     name: str
@@ -50,6 +52,7 @@ class RunHost(NamedTuple):
     is_home: bool
     variables: Mapping[str, str]
     is_own: bool = True
+    view_access: ViewAccess | None = None
 
 
 class RunVariables(NamedTuple):
@@ -87,6 +90,14 @@ def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     variables |= dict.fromkeys(missing, next(filter(_has_locale, _NEUTRAL_LOCALES), "C"))
     dropped = {name: value for name, value in dropped.items() if name not in explicit}
     return RunVariables(variables, dropped, sorted(set(missing.values())))
+
+
+def adopt_all_variables(given: Mapping[bytes, bytes]) -> dict[str, str]:
+    """The variables of a run that has the caller's software on another device."""
+    limits = {name: value for name, value in os.environ.items() if _THREAD_LIMIT.fullmatch(name)}
+    assigned = {name: value for name, value in os.environ.items() if _ASSIGNED.fullmatch(name)}
+    callers = {os.fsdecode(name): os.fsdecode(value) for name, value in given.items()}
+    return limits | callers | assigned | {IN_RUN_VARIABLE: "1"}
 
 
 def rebase_variables(request: RunRequest, host: RunHost, present: Mapping[str, str], copy: Path) -> dict[str, str]:

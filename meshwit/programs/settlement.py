@@ -14,7 +14,7 @@ import msgspec
 
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.caller_folder import CallerFolder, PreparedRun
-from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.workspace.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.entries import (
@@ -25,6 +25,7 @@ from meshwit.workspace.entries import (
     read_end,
 )
 from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.observations import KnownUses, Observations
 from meshwit.workspace.paths import below, parents, shown, status_of
 from meshwit.workspace.repeats import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.validation import (
@@ -37,6 +38,11 @@ from meshwit.workspace.validation import (
 
 NOT_APPLIED: Final = "its changes were not applied"
 _STDERR_BYTES: Final = 64 * 1024
+_SIGILL: Final = 4
+_REFUSED_BY_VIEW: Final = re.compile(
+    rb"Operation not (permitted|supported)|Function not implemented|Inappropriate ioctl|ownership.*Invalid argument"
+)
+"""What a program gets in a view for a call that needs a privilege, another owner, or a feature of the real disk."""
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "; send that with --with",
     DiscardReason.OUTSIDE: "; use --in-place",
@@ -58,12 +64,14 @@ class Settlement:
 
     Attributes:
         policy: what has been learned about the job.
+        has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
     """
 
     def __init__(self, folder: CallerFolder, job: str, title: str = "", *, allows_repeats: bool = True) -> None:
         self.destination = Destination(folder.folder, folder.store, job, title)
         self.policy = RepeatPolicy(folder.may_send, allows_repeats=allows_repeats)
-        self._folder = folder
+        self.has_runs_in_place = False
+        self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
 
@@ -114,10 +122,13 @@ class Settlement:
             reply,
             changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
             findings=CopyFindings(),
+            observations=reply.observations and Observations(),
         )
         needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
         outcome: AppliedAttempt | Discard
-        if failure is not None and needs_check and policy.must_check(failure):
+        if discard := (attempt.observations and check_findings(attempt)) or self._check_view(run, reply, attempt):
+            outcome = discard
+        elif failure is not None and needs_check and policy.must_check(failure):
             outcome = check_findings(attempt) or Discard(
                 DiscardReason.FAILURE, f"failed on {reply.device} ({reply.failure})"
             )
@@ -135,14 +146,45 @@ class Settlement:
                 self._folder.refresh()
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
-        if run.in_place or reply.why_in_place:
+        if (run.in_place and not attempt.observations) or reply.why_in_place:
+            self.has_runs_in_place = True
             self.destination.note_work_in_place()
         policy.accept(run.course, attempt, outcome.approval, reply.device, failure)
         if run.course.place >= RunPlace.ALONE:
             self._folder.refresh()
         return SettledRun(summary, self._list_warnings(reply, attempt, outcome), frozenset(outcome.written))
 
+    def _check_view(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
+        """Find the failures that are due to a view, or to running the caller's programs on another processor."""
+        if attempt.observations is None:
+            return None
+        if not attempt.is_trusted:
+            return Discard(DiscardReason.UNUSABLE, "claims a view that it was not offered")
+        errors = self._read_errors(reply)
+        if not attempt.is_home and (reply.status == 128 + _SIGILL or b"Illegal instruction" in errors):
+            return Discard(DiscardReason.PROCESSOR, f"used an instruction that the processor of {reply.device} lacks")
+        may_repeat = self.policy.allows_repeats and not self.policy.requires_view
+        if reply.failure and may_repeat and (found := _REFUSED_BY_VIEW.search(errors)):
+            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{found[0].decode()}"')
+        if run.in_place and self.has_runs_in_place and (updated := attempt.findings.read):
+            return Discard(DiscardReason.NO_VIEW, f"updated {shown(updated[0])}, while other runs work in place")
+        return None
+
+    def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: Observations) -> Attempt:
+        is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy
+        is_served = run.audience is Audience.OWNER or reply.proof == derive_view_proof(self._folder.secret)
+        observed.folder = self._real_folder
+        return Attempt.in_view(reply.changes, observed)._replace(
+            is_home=is_home,
+            is_trusted=is_home or is_served or (run.is_pinned and run.has_view),
+            is_finished=not (reply.timed_out or reply.signal),
+            replaceable=run.course.replaceable,
+            known=KnownUses(policy.files_with(FileUse.APPEND), policy.files_with(FileUse.FILL), run.patterns),
+        )
+
     def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:
+        if reply.observations is not None:
+            return self._describe_in_view(run, reply, reply.observations)
         is_home, findings, policy = run.is_pinned or reply.proof == self._folder.secret, reply.findings, self.policy
         if not is_home:
             programs = findings.programs or find_reported(self._read_errors(reply), self._folder.search_path)
@@ -180,7 +222,7 @@ class Settlement:
 
     def _list_warnings(self, reply: RunReply, attempt: Attempt, applied: AppliedAttempt) -> list[ActivityWarning]:
         warnings = [ActivityWarning("file-conflict", conflict) for conflict in applied.conflicts]
-        if not attempt.is_home and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
+        if not attempt.sees_all and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
             message = f"it deleted {shown(deleted)} and left no file of a similar name; `meshwit undo` restores it"
             warnings.append(ActivityWarning("file-deleted", message))
         for path in attempt.findings.with_copy_path[:1]:
@@ -195,5 +237,6 @@ class Settlement:
 
 def _is_plain(folder: Path, path: bytes) -> bool:
     """Whether a path is a file or free, and has only folders above it."""
+    folder, path = (Path("/"), path[1:]) if path.startswith(b"/") else (folder, path)
     *above, file = (status_of(below(folder, part)) for part in (*parents(path), path))
     return (not file or stat.S_ISREG(file.st_mode)) and all(not found or stat.S_ISDIR(found.st_mode) for found in above)

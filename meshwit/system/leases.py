@@ -51,6 +51,18 @@ def take_lease(descriptor: int, thread: int) -> bool:
     return True
 
 
+def is_open_for_writing(file: os.PathLike[str]) -> bool:
+    """Whether a process is known to have a file open for writing."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError), open(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as opened:
+            _fcntl.fcntl(opened, _fcntl.F_SETSIG, signal.SIGURG)
+            try:
+                _fcntl.fcntl(opened, _fcntl.F_SETLEASE, _fcntl.F_RDLCK)
+            except BlockingIOError:  # so does NFS without a delegation, where the slower way is right too
+                return True
+    return False
+
+
 def select_broken(descriptors: Mapping[T, int]) -> list[T]:
     """The keys of the leased files that a process has tried to open."""
     fcntl, command, intact = _fcntl.fcntl, _fcntl.F_GETLEASE, _fcntl.F_WRLCK

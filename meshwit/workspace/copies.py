@@ -10,7 +10,6 @@ import contextlib
 import os
 import shutil
 import stat
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -33,7 +32,7 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
-from meshwit.workspace.leftovers import has_recent_attempt
+from meshwit.workspace.leftovers import make_private_folder
 from meshwit.workspace.parent_folders import Lineage, ParentFolders
 from meshwit.workspace.paths import below, remove_tree, shown, status_of
 from meshwit.workspace.placeholders import (
@@ -67,10 +66,7 @@ class Workspace:
     """
 
     def __init__(self, parent: Path, store: BlobSource, inner: Path = Path("above", "folder")) -> None:
-        for other in parent.glob("workspace-*-*"):
-            if not (SYSTEM.process_exists(int(other.name.split("-")[1])) or has_recent_attempt(other)):
-                remove_tree(other)
-        self.private = Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
+        self.private = make_private_folder(parent)
         self.folder = self.private / inner
         self.folder.mkdir(parents=True)
         self.allows_decoys = False

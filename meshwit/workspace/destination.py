@@ -19,10 +19,12 @@ from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
 from meshwit.system.file_copies import copy_ownership
+from meshwit.system.leases import is_open_for_writing
 from meshwit.workspace import undo
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, content_size, describe_status, open_content
 from meshwit.workspace.folder_listing import staging_name
 from meshwit.workspace.journal import FolderJournal
+from meshwit.workspace.observations import CurrentFiles, FileStatus, find_outdated
 from meshwit.workspace.paths import below, have_same_start, link_destination, listed_spelling, parents, shown, status_of
 from meshwit.workspace.snapshots import FOLDER_LOCK
 from meshwit.workspace.transactions import (
@@ -42,6 +44,7 @@ from meshwit.workspace.validation import (
     DiscardReason,
     FileAction,
     check_findings,
+    describe_conflict,
     validate,
 )
 
@@ -108,6 +111,9 @@ class Destination:
         if discard := check_findings(attempt) or self._check_paths(attempt):
             return discard
         if not attempt.changes:
+            with FOLDER_LOCK:
+                if discard := _check_observations(attempt):
+                    return discard
             record.write()
             return AppliedAttempt(Approval({}, set()), [])
         with self._lock:
@@ -126,7 +132,7 @@ class Destination:
     def _check_paths(self, attempt: Attempt) -> Discard | None:
         for path, change in attempt.changes.items():
             try:
-                below(self._folder, path)
+                below(self._folder, path.removeprefix(b"/") if attempt.observations or attempt.is_home else path)
             except ValueError:
                 return Discard(DiscardReason.UNUSABLE, f"changed {shown(path)}, which is not a valid path here")
             if change.kind is EntryKind.OMITTED or (change.content is None and not change.source):
@@ -134,7 +140,7 @@ class Destination:
             if change.source and change.kind is not EntryKind.FILE:
                 return Discard(DiscardReason.UNUSABLE, f"returned an invalid move to {shown(path)}")
             if change.kind is EntryKind.LINK and not (
-                isinstance(change.content, bytes) and (attempt.is_home or link_destination(path, change.content))
+                isinstance(change.content, bytes) and (attempt.sees_all or link_destination(path, change.content))
             ):
                 return Discard(DiscardReason.OUTSIDE, f"made {shown(path)}, a link out of the folder")
         return None
@@ -142,6 +148,8 @@ class Destination:
     def _apply(
         self, journal: FolderJournal, attempt: Attempt, label: str, record: CompletionRecord
     ) -> AppliedAttempt | Discard:
+        if discard := _check_observations(attempt):
+            return discard
         current = {path: self._look_up(path, attempt) for path in attempt.paths}
         if isinstance(verdict := validate(attempt, current), Discard):
             return verdict
@@ -182,6 +190,7 @@ class Destination:
             has_result=bool(change and may_collide and self._has_result(file, entry, change)),
             has_other_names=entry.kind is EntryKind.FILE and status.st_nlink > 1,
             is_from_job=path in self._written,
+            is_being_written=bool(change and change.source == path and change.content) and is_open_for_writing(file),
         )
 
     def _has_result(self, file: Path, now: PathEntry, change: PathEntry) -> bool:
@@ -310,8 +319,11 @@ class _TransactionPlan:
 
     def _keep(self, path: bytes, *, is_replaced: bool, now: PathEntry | None = None) -> None:
         if (now or self._now(path)).kind not in (EntryKind.ABSENT, EntryKind.FOLDER):
-            self.transaction.taken.append(Taken(path, self._journal.name_kept_file(), is_replaced=is_replaced))
+            self.transaction.taken.append(Taken(path, self._name_kept(path), is_replaced=is_replaced))
             self._vacated.add(path)
+
+    def _name_kept(self, path: bytes) -> bytes:
+        return self._journal.name_kept_file(self._folder / os.fsdecode(self._find_lasting_parent(path)))
 
     def _make_folder(self, path: bytes, mode: int) -> None:
         if path not in self._made and self._now(path).kind is not EntryKind.FOLDER:
@@ -320,17 +332,44 @@ class _TransactionPlan:
 
     def _name_spare(self, path: bytes) -> bytes:
         """A name in the nearest folder that stays, so that the file inherits its group and access list."""
-        parent = b""
+        return self._find_lasting_parent(path) + os.fsencode(staging_name())
+
+    def _find_lasting_parent(self, path: bytes) -> bytes:
+        parent = b"/" if path.startswith(b"/") else b""
         for folder in parents(path):
             if self._now(folder).kind is not EntryKind.FOLDER:
                 break
             parent = folder + b"/"
-        return parent + os.fsencode(staging_name())
+        return parent
 
     def _now(self, path: bytes) -> PathEntry:
         """What has this name once the steps so far have been taken."""
         current = self._current[path]
         return ABSENT_ENTRY if (current.listed_as or path) in self._vacated or path in self._vacated else current.entry
+
+
+def _check_observations(attempt: Attempt) -> Discard | None:
+    """An attempt that cannot be repeated keeps what it has, beside what others have written."""
+    if attempt.observations is None or attempt.keeps_conflicts or not attempt.is_finished:
+        return None
+    now = CurrentFiles(_find_version, _list_names)
+    outdated = find_outdated(attempt.observations, attempt.changes, attempt.known, now)
+    return describe_conflict(outdated) if outdated else None
+
+
+def _find_version(path: bytes) -> FileStatus | None:
+    try:
+        found = os.lstat(path)
+    except (OSError, ValueError):
+        return None
+    return FileStatus(found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, inode=found.st_ino)
+
+
+def _list_names(path: bytes) -> list[bytes]:
+    try:
+        return os.listdir(path)
+    except (OSError, ValueError):
+        return []
 
 
 def _size_of(file: Path) -> int:

@@ -34,6 +34,7 @@ _platformdirs = lazy_module("platformdirs")
 FORMAT: Final = 1
 _HEAD: Final = struct.Struct("<BII")
 _LOCK_POLL_S: Final = 0.005
+_OTHER_KEPT: Final = "other-kept"
 
 
 class Phase(enum.IntEnum):
@@ -116,6 +117,7 @@ class FolderJournal:
         self.folder, self.kept = Path(os.fsdecode(header.folder)), Path(os.fsdecode(header.kept))
         self._file = path / "journal"
         self._lock: BinaryIO | None = None
+        self._kept_for: dict[Path, Path] = {}
 
     @classmethod
     def open(cls, path: Path) -> FolderJournal:
@@ -158,10 +160,30 @@ class FolderJournal:
         with contextlib.suppress(OSError):
             (self.path / "in-place").touch()
 
-    def name_kept_file(self) -> bytes:
-        """A new name in the folder of kept files. Names sort by age."""
-        self.kept.mkdir(0o700, parents=True, exist_ok=True)
-        return os.fsencode(self.kept / f"{time.time_ns():020}-{uuid.uuid4().hex[:8]}")
+    def list_kept_folders(self) -> list[Path]:
+        """Where files are kept: one folder for each disk on which the job has replaced or deleted any."""
+        try:
+            others = (self.path / _OTHER_KEPT).read_bytes().split(b"\0")[:-1]
+        except FileNotFoundError:
+            others = []
+        return [self.kept, *(Path(os.fsdecode(folder)) for folder in others)]
+
+    def name_kept_file(self, folder: Path) -> bytes:
+        """A new name under which a file of this folder can be kept. Names sort by age."""
+        if (kept := self._kept_for.get(folder)) is None:
+            kept = self._kept_for[folder] = self._choose_kept_folder(folder)
+        kept.mkdir(0o700, parents=True, exist_ok=True)
+        return os.fsencode(kept / f"{time.time_ns():020}-{uuid.uuid4().hex[:8]}")
+
+    def _choose_kept_folder(self, folder: Path) -> Path:
+        for kept in self.list_kept_folders():
+            existing = kept.parent.parent if kept.parent.name == KEPT_FOLDER else kept.parent
+            if existing.is_dir() and _is_same_disk(existing, folder):
+                return kept
+        kept = self.path / "kept" if _is_same_disk(self.path, folder) else folder / KEPT_FOLDER / self.path.name
+        with (self.path / _OTHER_KEPT).open("ab") as others:
+            others.write(os.fsencode(kept) + b"\0")
+        return kept
 
     @contextlib.contextmanager
     def staging(self, staged: list[bytes]) -> Iterator[None]:
@@ -237,7 +259,7 @@ class FolderJournal:
             if os.path.lexists(file := self.folder / os.fsdecode(name)):
                 with contextlib.suppress(OSError):
                     if unfinished.is_undo:
-                        file.rename(os.fsdecode(self.name_kept_file()))
+                        file.rename(os.fsdecode(self.name_kept_file(file.parent)))
                 file.unlink(missing_ok=True)
         if found is None or found[1] is not Phase.DONE:
             self.remove_empty_folders()
@@ -245,9 +267,10 @@ class FolderJournal:
 
     def remove_empty_folders(self) -> None:
         """Leave no trace in the job's folder if nothing is kept there."""
-        for folder in (self.kept, self.kept.parent) if self.kept.parent.name == KEPT_FOLDER else ():
-            with contextlib.suppress(OSError):
-                folder.rmdir()
+        for kept in self.list_kept_folders():
+            for folder in (kept, kept.parent) if kept.parent.name == KEPT_FOLDER else ():
+                with contextlib.suppress(OSError):
+                    folder.rmdir()
 
     def _set_phase(self, offset: int, phase: Phase) -> None:
         with self._file.open("r+b", 0) as file:

@@ -1,10 +1,11 @@
-"""Recovers the new files of runs that were interrupted, from the copies that their killed processes left."""
+"""Recovers the new files of runs that were interrupted, from the copies and views that their killed processes left."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import stat
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,18 +13,66 @@ from typing import Final
 
 import msgspec
 
+from meshwit.system import SYSTEM
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.paths import is_bytecode, remove_tree
+from meshwit.workspace.paths import is_bytecode, remove_tree, status_of
 
 KEPT_S: Final = 120.0
 """How long other processes leave such a copy alone after they have first noticed it."""
 _MARKER: Final = "attempt"
+_NAMES: Final = "names"
 _NOTICED: Final = "noticed"
 
 
 class _Marker(msgspec.Struct, frozen=True):
     job: str
     folder: bytes
+
+
+class _WrittenName(msgspec.Struct, frozen=True, array_like=True):
+    job: str
+    file: bytes
+    path: bytes
+    mode: int
+    inherited: int
+
+
+def make_private_folder(parent: Path) -> Path:
+    """A folder for one process's copy or view. Removes those of processes that have ended. Raises OSError."""
+    for other in parent.glob("workspace-*-*"):
+        if not (SYSTEM.process_exists(int(other.name.split("-")[1])) or _has_recent_attempt(other)):
+            remove_tree(other)
+    return Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
+
+
+class WrittenNames:
+    """Lists on disk what the files of a view's layer are called, which is otherwise known only in memory.
+
+    Attributes:
+        job: of the running attempt; without one, nothing is listed.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self.job = ""
+        self._file, self._is_empty = (private / _NAMES).open("ab", buffering=0), True
+
+    def add(self, file: Path, path: bytes, mode: int, inherited: int) -> None:
+        """Note a name for a file, of which so many bytes at the start are missing."""
+        if self.job:
+            record = msgspec.msgpack.encode(_WrittenName(self.job, os.fsencode(file), path, mode, inherited))
+            with contextlib.suppress(OSError):
+                self._is_empty = False
+                self._file.write(len(record).to_bytes(4, "little") + record)
+
+    def clear(self) -> None:
+        """Forget all names."""
+        if not self._is_empty:
+            self._is_empty = True
+            self._file.truncate(0)
+
+    def close(self) -> None:
+        """Close the list."""
+        self._file.close()
 
 
 @contextlib.contextmanager
@@ -34,10 +83,10 @@ def marked_attempt(private: Path, folder: Path, job: str) -> Iterator[None]:
     (private / _MARKER).unlink()
 
 
-def has_recent_attempt(private: Path) -> bool:
+def _has_recent_attempt(private: Path) -> bool:
     """Whether the copy of a process that has ended may still be asked for."""
     try:
-        if not (private / _MARKER).exists():
+        if not ((private / _MARKER).exists() or (private / _NAMES).stat().st_size):
             return False
         if not (private / _NOTICED).exists():
             (private / _NOTICED).touch()
@@ -59,7 +108,22 @@ def collect_leftovers(parent: Path, job: str, packer: ContentPacker) -> Entries:
                 content = packer.file(Path(os.fsdecode(os.path.join(marker.folder, path))), status.st_size)
                 entries[path] = PathEntry(EntryKind.FILE, content, status.st_mode & 0o777)
             remove_tree(file.parent)
+    for file in sorted(parent.glob(f"workspace-*-*/{_NAMES}")):
+        names = {name.file: name for name in _read_names(file) if name.job == job}
+        for name in names.values():
+            is_of_tool = name.path.startswith(b"/") and (b"/." in name.path or name.path.startswith(b"/tmp/"))
+            if not (name.inherited or is_of_tool or is_bytecode(name.path)) and (found := status_of(name.file)):
+                content = packer.file(Path(os.fsdecode(name.file)), found.st_size)
+                entries[name.path] = PathEntry(EntryKind.FILE, content, name.mode & 0o777)
+        if names:
+            remove_tree(file.parent)
     return entries
+
+
+def _read_names(file: Path) -> Iterator[_WrittenName]:
+    with contextlib.suppress(OSError, msgspec.MsgspecError), file.open("rb") as records:
+        while size := int.from_bytes(records.read(4), "little"):
+            yield msgspec.msgpack.decode(records.read(size), type=_WrittenName)
 
 
 def _find_written(folder: bytes, began_ns: int) -> Iterator[tuple[bytes, os.stat_result]]:

@@ -27,8 +27,8 @@ def below(folder: Path, path: bytes) -> Path:
 
 
 def parents(path: bytes) -> Iterator[bytes]:
-    """The folders above a path, outermost first."""
-    return (path[: found.start()] for found in re.finditer(b"/", path))
+    """The folders above a path, outermost first, without the root."""
+    return (path[: found.start()] for found in re.finditer(b"/", path) if found.start())
 
 
 def is_bytecode(path: bytes) -> bool:
@@ -46,6 +46,8 @@ def status_of(path: Path | bytes) -> os.stat_result | None:
 
 def listed_spelling(folder: Path, path: bytes) -> bytes:
     """An existing path as its folders list it, on a disk that ignores case or Unicode normalization."""
+    if path.startswith(b"/"):
+        return b"/" + listed_spelling(Path("/"), path[1:])
     parts: list[str] = []
     for name in os.fsdecode(path).split("/"):
         parent = folder.joinpath(*parts)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, EntryKind
+from meshwit.workspace.observations import ListingUse
 from meshwit.workspace.validation import Approval, Attempt, Discard, DiscardReason
 
 SAME_PLACE_MAX: Final = 2
@@ -20,6 +21,9 @@ PATTERN_MIN: Final = 2
 """Runs that must need the same thing before it counts for the job."""
 CONTRADICTIONS_MAX: Final = 3
 """A device that has had successes is left out after this many failures that the caller's device did not share."""
+
+
+_OF_DEVICE: Final = DiscardReason.PROGRAM, DiscardReason.PROCESSOR, DiscardReason.SERVING
 
 
 class RunPlace(enum.IntEnum):
@@ -42,6 +46,8 @@ class FileUse(enum.Enum):
     UPDATE = enum.auto()
     CREATE = enum.auto()
     """They leave it alone once it exists."""
+    FILL = enum.auto()
+    """They write into this folder, whichever of them has made it."""
 
 
 class RunCourse(NamedTuple):
@@ -54,6 +60,9 @@ class RunCourse(NamedTuple):
         suspect: the device on which it failed.
         replaceable: files that its earlier tries left.
         cause: why it is no longer `ANYWHERE`; it completes "it ...".
+        may_view: it may run in a file view.
+        was_in_view: its discarded attempt was, so any change can conflict with its next one.
+        is_recalled: it has moved to the caller's device only because that was idle.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -63,6 +72,9 @@ class RunCourse(NamedTuple):
     suspect: str = ""
     replaceable: frozenset[bytes] = frozenset()
     cause: str = ""
+    may_view: bool = True
+    is_recalled: bool = False
+    was_in_view: bool = False
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -77,6 +89,7 @@ class RepeatPolicy:
 
     Attributes:
         has_home: the caller's device can run the job.
+        requires_view: no run may use a copy.
         counts: the repeats by reason.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
@@ -84,6 +97,7 @@ class RepeatPolicy:
 
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
         self.has_home, self.allows_repeats = True, allows_repeats
+        self.requires_view = False
         self.counts: Counter[DiscardReason] = Counter()
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE
@@ -94,6 +108,7 @@ class RepeatPolicy:
         self._proven: set[str] = set()
         self._contradicted: Counter[str] = Counter()
         self._needed: Counter[RunPlace] = Counter()
+        self._without_view = 0
 
     def files_with(self, use: FileUse) -> set[bytes]:
         """The shared files that runs use in this way."""
@@ -107,13 +122,19 @@ class RepeatPolicy:
         """The course after a discarded attempt; None if the run fails instead."""
         if not self.allows_repeats or course.place is RunPlace.IN_PLACE:
             return None
+        if discard.reason is DiscardReason.NO_VIEW and course.may_view:
+            if self.requires_view:
+                return None
+            self.counts[discard.reason] += 1
+            return course._replace(may_view=False, cause=discard.detail)
         place = self._choose_place(course, discard, attempt)
-        if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed):
+        if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed or _has_fault(attempt)):
             return None  # it would stop halfway again, and there nothing could be undone
-        if discard.reason is DiscardReason.PROGRAM and device not in self._proven:
+        lacks_program = discard.reason is DiscardReason.PROGRAM and device not in self._proven
+        if lacks_program or discard.reason is DiscardReason.PROCESSOR:
             self.left_out.setdefault(device, f"a run {discard.detail}")
         if not self.has_home:
-            is_curable = place is RunPlace.ANYWHERE or discard.reason in (DiscardReason.CONFLICT, DiscardReason.PROGRAM)
+            is_curable = place is RunPlace.ANYWHERE or discard.reason in (DiscardReason.CONFLICT, *_OF_DEVICE)
             if not is_curable or (course.stays >= SAME_PLACE_MAX and discard.reason is not DiscardReason.CONFLICT):
                 return None
             place = RunPlace.ALONE if discard.reason is DiscardReason.CONFLICT else course.place
@@ -126,8 +147,10 @@ class RepeatPolicy:
             return course._replace(extra=course.extra | set(discard.paths))
         if discard.reason is DiscardReason.CONFLICT:
             written = {path: attempt.changes.get(path, ABSENT_ENTRY).content for path in discard.paths}
-            return course._replace(contested=written)
-        is_suspect = discard.reason in (DiscardReason.FAILURE, DiscardReason.PROGRAM) and not attempt.is_home
+            return course._replace(contested=written, was_in_view=attempt.observations is not None)
+        is_suspect = discard.reason in (DiscardReason.FAILURE, *_OF_DEVICE) and not attempt.is_home
+        if discard.reason is DiscardReason.RECALLED:
+            return course._replace(is_recalled=True)
         return course._replace(suspect=device) if is_suspect else course
 
     def _choose_place(self, course: RunCourse, discard: Discard, attempt: Attempt) -> RunPlace:
@@ -137,6 +160,8 @@ class RepeatPolicy:
             if course.place is RunPlace.ALONE:
                 return RunPlace.IN_PLACE
             return course.place if is_harmless and may_stay else RunPlace.ALONE
+        if reason is DiscardReason.SERVING and attempt.is_home and may_stay:  # in a new view
+            return course.place
         is_new = reason is DiscardReason.UNSENT and may_stay and not course.extra.issuperset(discard.paths)
         if attempt.is_home:
             if is_new:
@@ -157,7 +182,9 @@ class RepeatPolicy:
         elif attempt.is_home:
             self._confirmed.add(failure)
         if course.place is RunPlace.ALONE:
-            self.file_uses |= {path: _classify_use(path, attempt, approval) for path in course.contested}
+            self.file_uses |= {
+                path: _classify_use(path, earlier, attempt, approval) for path, earlier in course.contested.items()
+            }
         self._learn_start(course)
 
     def _contradict(self, course: RunCourse) -> None:
@@ -169,20 +196,34 @@ class RepeatPolicy:
         place = course.place
         if place is RunPlace.ALONE and not any(self.file_uses.get(path) is FileUse.UPDATE for path in course.contested):
             place = self.start.place
-        if place is RunPlace.HOME and course.suspect:  # a matter of that device, or of this input
+        if place is RunPlace.HOME and (course.suspect or course.is_recalled):  # a matter of that device or input
             place = self.start.place
         self._needed[place] += 1
         count = self._needed[place]
         if place > self.start.place and count >= PATTERN_MIN and 2 * count >= self._needed.total():
             self.start = self.start._replace(place=place, cause=course.cause)
+        self._without_view += not course.may_view
+        if self.start.may_view and self._without_view >= max(PATTERN_MIN, self._needed.total() / 2):
+            self.start = self.start._replace(may_view=False, cause=course.cause)
         self._missed.update(course.extra - self.start.extra)
         shared = [path for path in course.extra - self.start.extra if self._missed[path] >= PATTERN_MIN]
         if shared and (self.start.place is not RunPlace.ANYWHERE or self._may_send(shared)):
             self.start = self.start._replace(extra=self.start.extra.union(shared))
 
 
-def _classify_use(path: bytes, attempt: Attempt, approval: Approval) -> FileUse:
+def _has_fault(attempt: Attempt) -> bool:
+    return attempt.observations is not None and attempt.observations.fault is not None
+
+
+def _classify_use(path: bytes, earlier: Content | None, attempt: Attempt, approval: Approval) -> FileUse:
     change, read = attempt.changes.get(path), attempt.findings.read
+    if observed := attempt.observations:
+        inside = observed.lengthen(path) + b"/"
+        if any(observed.lengthen(other).startswith(inside) for other in attempt.changes):
+            listing = observed.listings.get(inside[:-1])
+            return FileUse.UPDATE if listing and listing.use is not ListingUse.IMPORT else FileUse.FILL
+        if change and change.kind is EntryKind.APPENDED and change.content != earlier and not observed.was_read(path):
+            return FileUse.CREATE  # the first one may have written a header
     if path in approval.overwritten:
         return FileUse.OVERWRITE
     if change is None:

@@ -51,10 +51,11 @@ def count_kept_bytes(journal: FolderJournal) -> int:
 
 
 def _list_kept(journal: FolderJournal) -> Iterator[tuple[Path, int]]:
-    with contextlib.suppress(OSError), os.scandir(journal.kept) as entries:
-        for entry in entries:
-            with contextlib.suppress(OSError):
-                yield Path(entry.path), entry.stat(follow_symlinks=False).st_size
+    for kept in journal.list_kept_folders():
+        with contextlib.suppress(OSError), os.scandir(kept) as entries:
+            for entry in entries:
+                with contextlib.suppress(OSError):
+                    yield Path(entry.path), entry.stat(follow_symlinks=False).st_size
 
 
 def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
@@ -97,9 +98,10 @@ def _find_expired(transaction: Transaction) -> bytes:
 def forget_job(journal: FolderJournal) -> None:
     """Delete a journal and the files that it keeps. Raises OSError."""
     with journal.locked():
-        remove_tree(journal.kept)
-        remove_tree(journal.path)
+        for kept in journal.list_kept_folders():
+            remove_tree(kept)
         journal.remove_empty_folders()
+        remove_tree(journal.path)
 
 
 def prune(*, only_if_due: bool = False) -> None:

@@ -6,7 +6,7 @@ discarded whole, and `repeats` decides where it runs again.
 
 Independent runs must not conflict. So appends are merged, and a file that runs overwrite without reading it is kept in
 all versions. A copy does not show whether a run would have read a file that did not exist yet. The first such collision
-is therefore a conflict, and its repeat reveals how the job uses that file.
+is therefore a conflict, and its repeat reveals how the job uses that file. A view shows all that; see `observations`.
 """
 
 from __future__ import annotations
@@ -14,9 +14,10 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Container, Mapping, Sequence
 from functools import cached_property
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
+from meshwit.workspace.observations import KnownUses, Observations, ViewFaultKind
 from meshwit.workspace.paths import is_bytecode, link_destination, parents, shown
 
 
@@ -31,6 +32,21 @@ class DiscardReason(enum.Enum):
     SPECIAL = "made a change that only works in place"
     FAILURE = "failed in a way that had to be checked here"
     UNUSABLE = "returned changes that could not be applied"
+    PRIVATE = "needed a private file"
+    SERVING = "lost access to files"
+    RECALLED = "waited for files while this device was idle"
+    NO_VIEW = "needed something that a view lacks"
+    PROCESSOR = "used an instruction that another processor lacks"
+
+
+_OF_FAULTS: Final = {
+    ViewFaultKind.SERVING: DiscardReason.SERVING,
+    ViewFaultKind.CHANGED: DiscardReason.CONFLICT,
+    ViewFaultKind.PRIVATE: DiscardReason.PRIVATE,
+    ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
+    ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
+    ViewFaultKind.RECALLED: DiscardReason.RECALLED,
+}
 
 
 class Discard(NamedTuple):
@@ -60,7 +76,7 @@ class Approval(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """One execution of a task in a copy.
+    """One execution of a task in a copy or a view.
 
     Attributes:
         seen: the folder as it saw it.
@@ -75,6 +91,8 @@ class Attempt(NamedTuple):
         overwritten: files whose absence is known not to matter to it.
         earlier: what its discarded attempt wrote to the files that conflicted.
         replaceable: files that earlier tries of the same task left.
+        observations: if it ran in a view. Its changes may then have absolute paths.
+        known: what else `find_outdated` needs.
     """
 
     changes: Entries
@@ -91,6 +109,23 @@ class Attempt(NamedTuple):
     overwritten: Container[bytes] = ()
     earlier: Mapping[bytes, Content | None] = {}
     replaceable: Container[bytes] = ()
+    observations: Observations | None = None
+    known: KnownUses = KnownUses()
+
+    @classmethod
+    def in_view(cls, changes: Entries, observed: Observations) -> Attempt:
+        """An attempt that counts if nothing is outdated. It is then known what it overwrote or appended to."""
+        read = [path for path in changes if observed.was_read(path)]
+        unread = changes.keys() - read
+        seen = observed.describe_seen({part for path in changes for part in (*parents(path), path)})
+        return cls(
+            changes, seen, CopyFindings(read=read), append_only=unread, overwritten=unread, observations=observed
+        )
+
+    @property
+    def sees_all(self) -> bool:
+        """Whether nothing was kept from it."""
+        return self.is_home or self.observations is not None
 
     @property
     def paths(self) -> set[bytes]:
@@ -107,6 +142,7 @@ class CurrentPath(NamedTuple):
         has_result: the file already has the content that the attempt produced.
         has_other_names: it has hard links.
         is_from_job: a concurrent task of the job wrote it.
+        is_being_written: another process has it open for writing, as a live database is.
     """
 
     entry: PathEntry = ABSENT_ENTRY
@@ -114,11 +150,15 @@ class CurrentPath(NamedTuple):
     has_result: bool = False
     has_other_names: bool = False
     is_from_job: bool = False
+    is_being_written: bool = False
 
 
 def check_findings(attempt: Attempt) -> Discard | None:
     """The part of `validate` that does not depend on the folder."""
     findings = attempt.findings
+    if (observed := attempt.observations) and observed.fault:
+        fault = observed.fault
+        return Discard(_OF_FAULTS[fault.kind], fault.detail, [observed.shorten(fault.path)] if fault.path else ())
     if findings.programs:
         return Discard(DiscardReason.PROGRAM, f"lacked the program {findings.programs[0]}")
     if findings.outside:
@@ -133,6 +173,11 @@ def check_findings(attempt: Attempt) -> Discard | None:
     if attempt.checks_deletions and attempt.is_finished and (lost := find_unexplained_deletion(attempt)):
         return Discard(DiscardReason.DELETION, f"deleted {shown(lost)} and left no file of a similar name", [lost])
     return None
+
+
+def describe_conflict(paths: Sequence[bytes]) -> Discard:
+    """The verdict on an attempt that depends on these paths, which have changed."""
+    return Discard(DiscardReason.CONFLICT, f"used {shown(paths[0])}, which changed meanwhile", paths)
 
 
 def validate(attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> Approval | Discard:
@@ -201,8 +246,7 @@ class _Validation:
             inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
             self._conflicts += [path for path in inputs if not self._is_unchanged(path)]
         if self._conflicts:
-            detail = f"used {shown(self._conflicts[0])}, which changed meanwhile"
-            return Discard(DiscardReason.CONFLICT, detail, self._conflicts)
+            return describe_conflict(self._conflicts)
         return Approval(actions, self._overwritten)
 
     @property
@@ -220,6 +264,8 @@ class _Validation:
 
     def _decide(self, path: bytes, change: PathEntry) -> FileAction | None:
         self._check_access(path)
+        if self._attempt.observations and is_bytecode(path) and not self._is_unchanged(path):
+            return None
         if change.kind is EntryKind.ABSENT:
             return self._decide_deletion(path)
         if change.kind is EntryKind.FOLDER:
@@ -239,7 +285,7 @@ class _Validation:
         attempt, listed_as = self._attempt, self._current[path].listed_as
         if listed_as in attempt.changes and not self._is_respelled(path):
             raise _InvalidError(DiscardReason.SPECIAL, f"changed {shown(path)} and {shown(listed_as)}, one file here")
-        if is_bytecode(path) and not attempt.is_home:
+        if is_bytecode(path) and not attempt.sees_all:
             raise _InvalidError(DiscardReason.UNUSABLE, f"returned {shown(path)}, which Python would run")
         seen = self._seen(path)
         is_only_end = seen.kind is EntryKind.FILE and seen.is_partial
@@ -254,7 +300,7 @@ class _Validation:
                 raise _InvalidError(DiscardReason.SPECIAL, f"wrote below {shown(parent)}, which is not a folder here")
             is_hidden = parent.rpartition(b"/")[2].startswith(b".") and now.kind is EntryKind.FOLDER
             is_sent = self._seen(parent).kind is EntryKind.FOLDER and not self._seen(parent).is_partial
-            if is_hidden and not (attempt.is_home or is_sent or self._current[parent].is_from_job):
+            if is_hidden and not (attempt.sees_all or is_sent or self._current[parent].is_from_job):
                 raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(parent), [parent])
 
     def _check_link(self, path: bytes, change: PathEntry) -> None:
@@ -310,17 +356,26 @@ class _Validation:
             self._overwritten.add(path)
         if path in self._sources or (now.kind is EntryKind.ABSENT and (is_overwrite or self._is_unchanged(path))):
             return FileAction.PUT
+        if self._is_state_of_tool(path):
+            return None if current.has_result else FileAction.PUT
         if self._is_unchanged(path):
             is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs
             if path in attempt.replaceable or (attempt.is_finished and not is_rival):
                 if current.has_other_names and change.source == path:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which has hard links")
+                if current.is_being_written and change.source == path and not is_overwrite:
+                    raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which a program has open")
                 return FileAction.PUT
         elif is_bytecode(path) or (current.has_result and not now.size):
             return None
         elif not is_overwrite and self._can_repeat:
             return self._conflict(path, None)
         return None if current.has_result else FileAction.KEEP_BOTH
+
+    def _is_state_of_tool(self, path: bytes) -> bool:
+        """Whether a path is hidden and outside the folder, and another run has written it too. Nobody wants both."""
+        is_hidden = path.startswith(b"/") and b"/." in path and self._now(path).kind is EntryKind.FILE
+        return is_hidden and self._attempt.is_finished and self._current[path].is_from_job
 
     @cached_property
     def _follows_other_runs(self) -> bool:

@@ -29,6 +29,7 @@ from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing import confirm_borrowing, show_plan
 from meshwit.client.task_errors import StreamEndedError
+from meshwit.file_view.support import resolve_local_paths
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
@@ -118,6 +119,9 @@ def each(
     include: Annotated[
         list[str] | None, Option("--with", metavar="PATH", help="Also send this file or folder.")
     ] = None,
+    local: Annotated[
+        list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
+    ] = None,
     in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
     no_repeat: Annotated[
         bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with outside effects.")
@@ -144,7 +148,7 @@ def each(
       meshwit each --grid angle=0:20:5 --collect drag='Cd = (.+)' ./solve {angle}
 
     {} is the input, {.} drops its extension, {/} is its name, {//} its folder, {2} the second input, {#} the run's
-    number. Each run works in a copy of the folder. Its changes are applied when it ends, and `meshwit undo` reverses
+    number. Each run sees your files, privately. Its changes are applied when it ends, and `meshwit undo` reverses
     them. A run that lacked a file or program is repeated. The exit code is the number of failed runs, up to 101, or
     255 for another error.
     """
@@ -169,6 +173,7 @@ def each(
             in_place,
             parse_duration(timeout, "--timeout") or None,
             allows_repeats=not no_repeat,
+            local_paths=resolve_local_paths(local or ()),
         )
         needed = parse_resources(
             cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()

@@ -55,4 +55,4 @@ def job_streams(
         peer = (_control_client.first_peer() if first_running() else None) or ensure_peer(warn)
     program = CommandNeeds(command, Path.cwd(), os.environ).program
     name = one_line(shown(os.fsencode(f"each {command}")), 60)
-    return RunStreams(peer, name, placement._replace(program=program), warn)
+    return RunStreams(peer, name, placement._replace(program=program, local_paths=options.local_paths), warn)

@@ -29,32 +29,42 @@ class JobNotices:
         self._streams, self._settlement = streams, settlement
         self._has_others = streams.borrows or not streams.is_alone
         self._announced: set[object] = set()
+        self._viewing: set[str] = set()
+        self._copying: dict[str, str] = {}
         self._in_place, self._why_in_place = 0, ""
 
     def announce_withheld(self) -> None:
         """Say what other devices will not see."""
-        if not self._has_others:
+        if not (self._has_others and self._streams.may_be_copied):
             return
         if outdated := self._streams.outdated:
             message = "cannot notice when a run uses a parent folder or lacks a program"
             self._streams.warn(f"the older meshwit of {', '.join(outdated)} {message}: run `meshwit update`")
+        others = "devices that use copies" if self._streams.folder.view else "other devices"
         with contextlib.suppress(OSError):  # each run reports it
             names, unlisted = self._streams.folder.list_withheld()
             if names:
-                self._streams.warn(f"other devices do not get {_list_some(names)}; --with PATH adds one")
+                self._streams.warn(f"{others} do not get {_list_some(names)}; --with PATH adds one")
             if unlisted:
                 self._streams.warn(
-                    f"the folder is large: other devices see {unlisted:,} of its files only if the command or --with "
+                    f"the folder is large: {others} see {unlisted:,} of its files only if the command or --with "
                     "names them"
                 )
 
     def announce_in_place(self, number: int, prepared: PreparedRun) -> None:
         """Say when the first run stays on this device because of the paths that it names."""
-        if prepared.why_in_place and prepared.course.place is not RunPlace.IN_PLACE and self._has_others:
+        if not (prepared.why_in_place and prepared.course.place is not RunPlace.IN_PLACE and self._has_others):
+            return
+        if prepared.has_view and (copying := sorted(self._streams.copying)):
+            message = f"run {number} {prepared.why_in_place}, so it needs a file view"
+            self._announce("named", f"{message}, which {_list_some(copying)} cannot give it")
+        elif not prepared.has_view:
             self._announce("named", f"run {number} works in place on this device: it {prepared.why_in_place}")
 
     def announce_start(self, start: RunCourse) -> None:
         """Say when further runs no longer go to all devices."""
+        if not start.may_view:
+            self._announce("view", f"further runs use copies of the folder, because a run {start.cause}")
         if start.place is RunPlace.IN_PLACE:
             where = f"in place on this device, one at a time, because a run {start.cause}{_SIDE_BY_SIDE}"
         elif start.place is RunPlace.ALONE:
@@ -70,7 +80,11 @@ class JobNotices:
         if reply.why_in_place:
             message = f"runs on this device work in place, one at a time: run {number} {reply.why_in_place}"
             self._announce("copy", message + _SIDE_BY_SIDE)
-        if why := prepared.why_in_place or reply.why_in_place:
+        if reply.observations is not None:
+            self._viewing.add(reply.device)
+        elif prepared.has_view:
+            self._copying[reply.device] = self._streams.copying.get(reply.device) or reply.why_no_view
+        if why := reply.observations is None and (prepared.why_in_place or reply.why_in_place):
             self._in_place += 1
             self._why_in_place = self._why_in_place or f"run {number} {why}"
 
@@ -79,6 +93,11 @@ class JobNotices:
         lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
         for reason, count in self._settlement.policy.counts.most_common():
             lines.append(f"{count_text(count, 'attempt')} {reason.value}, and had to be repeated")
+        if self._has_others and self._viewing:
+            lines.append(f"used a file view: {_list_some(sorted(self._viewing))}")
+        for obstacle in dict.fromkeys(self._copying.values()) if self._has_others else ():
+            names = sorted(name for name, other in self._copying.items() if other == obstacle)
+            lines.append(f"used copies: {_list_some(names)}" + (f" ({obstacle})" if obstacle else ""))
         if self._in_place:
             lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self.leftovers:

@@ -18,6 +18,7 @@ from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
+from meshwit.file_view.support import resolve_local_paths
 from meshwit.model.job_options import JobOptions
 from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
@@ -31,6 +32,7 @@ def each(
     table: str | Path | Iterable[Mapping[str, Any]] | None = None,
     collect: Mapping[str, str] | None = None,
     include: Iterable[str | Path] = (),
+    local: Iterable[str | Path] = (),
     link: bool = False,
     jobs: int = 0,
     retries: int = 0,
@@ -88,7 +90,13 @@ def each(
     text = command_text(words, names, quoted=not isinstance(command, str))
     study, halting = Study(names, compile_patterns(collect or {})), Halting(halt)
     check_columns("stdout", "stderr", "error", *filter(None, names), *(collect or {}))
-    options = CommandOptions([os.fspath(one) for one in include], (), in_place, timeout, allows_repeats=repeat)
+    options = CommandOptions(
+        include=[os.fspath(one) for one in include],
+        in_place=in_place,
+        timeout_s=timeout,
+        allows_repeats=repeat,
+        local_paths=resolve_local_paths(local),
+    )
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
     queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all, keep_unchecked=keep_unchecked)

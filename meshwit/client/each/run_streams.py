@@ -1,35 +1,43 @@
 """The streams that carry the runs of one job: one for all devices, and one for runs that need this device.
 
-When a device is left out, a new stream without it takes over from the first.
+When a device is left out, a new stream without it takes over from the first. Runs that only a file view can serve, and
+those that cannot use one, have streams of their own too.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import os
 import shutil
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
 
 from meshwit.bench.program_requirements import installed_requirement, undecided, with_program_names
 from meshwit.bench.requirements import parse_requirement
 from meshwit.bench.resources import Resources
 from meshwit.client.jobs.borrowing import NEEDS_PEER
 from meshwit.client.streams import WINDOW_MAX, Stream
+from meshwit.client.view_offer import choose_terms, list_copying
+from meshwit.client.working_alone import in_task
 from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
+from meshwit.file_view.support import OBSTACLE, require_view
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.control.views import PeerView
+from meshwit.peer.protocol.calling_program import CallerView, CallingProgram
 from meshwit.programs.caller_folder import CallerFolder
 from meshwit.programs.messages import HOME_VARIABLE, Packed
 from meshwit.workspace.folder_listing import Audience
@@ -39,14 +47,26 @@ if TYPE_CHECKING:
     from meshwit.client.connection.control_client import ControlClient
     from meshwit.client.executor import remote_streams
     from meshwit.peer.control import job_messages
+    from meshwit.peer.queue import cluster_nodes
 else:
     session, job_messages = lazy_module("meshwit.client.session"), lazy_module("meshwit.peer.control.job_messages")
+    cluster_nodes = lazy_module("meshwit.peer.queue.cluster_nodes")
     remote_streams = lazy_module("meshwit.client.executor.remote_streams")
 
 ACTIVITY: Final = "Program.Execute"
 _UNVALIDATING: Final = "0.1.1"
+SURVEY_S: Final = 3.0
+"""A device that joins during a job, and needs copies, gets runs after this time."""
 LEFTOVERS_S: Final = 15.0
 """How long an interrupted job waits for the files of its unfinished runs."""
+
+
+class FileMeans(enum.Enum):
+    """How the runs of a stream can get their files on another device."""
+
+    COPY = enum.auto()
+    VIEW = enum.auto()
+    EITHER = enum.auto()
 
 
 class Placement(NamedTuple):
@@ -56,6 +76,7 @@ class Placement(NamedTuple):
         program: devices without it are left out.
         duplicates: a slow run may start again on a faster device.
         queue: the job's place in the queue; None runs it beside its owner's first job.
+        local_paths: a device must have these.
     """
 
     requires: str = ""
@@ -63,6 +84,7 @@ class Placement(NamedTuple):
     program: str = ""
     duplicates: bool = False
     queue: JobOptions | None = None
+    local_paths: tuple[bytes, ...] = ()
 
 
 class RunStreams:
@@ -77,6 +99,8 @@ class RunStreams:
         folder: prepares the runs, for the devices that may get them.
         outdated: the devices of the release whose copies reveal little about a run.
         has_home: False if this device is known not to meet the job's requirements.
+        home_obstacle: why this device cannot mount a view, if its peer knows.
+        copying: the other devices that may get runs but use no view, with the reasons, if the job offers one.
     """
 
     def __init__(
@@ -89,7 +113,7 @@ class RunStreams:
         self.store = BlobStore(user_folder())
         self.name, self.warn, self._placement = name, warn, placement
         self._lock = threading.Lock()
-        self._streams: dict[str, Stream] = {}
+        self._streams: dict[tuple[str, FileMeans], Stream] = {}
         self._left_out: set[str] = set()
         self._excluded: list[str] = []
         members = peer.peers() if peer else []
@@ -100,7 +124,7 @@ class RunStreams:
         ]
         self.is_alone = len(self._alive) <= 1
         is_private = not self.borrows and all(member.own or member.me or member.state == "left" for member in members)
-        self._is_private = is_private or placement.requires.strip() == "mine"
+        self._is_private = is_private or placement.requires.strip() == "mine" or bool(placement.local_paths)
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
         self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
@@ -108,23 +132,43 @@ class RunStreams:
         offered = next((member.capabilities for member in members if member.me), {})
         self.has_home = peer is None or self._may_run_here(offered)
         self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
+        self.folder.view = None if in_task() else choose_terms(placement.requires, members, placement.program)
+        self.home_obstacle = str(offered.get(OBSTACLE, ""))
+        self._has_clusters = peer is not None and bool(cluster_nodes.cluster_nodes(peer.folder))
+        self._survey(members)
+
+    def _survey(self, members: Sequence[PeerView]) -> None:
+        view = self.folder.view
+        self.copying = list_copying(self._placement.requires, members, view.arch) if view else {}
+        self._surveyed_at = time.monotonic()
+
+    @property
+    def may_be_copied(self) -> bool:
+        """Whether a run may go to a device that has no view."""
+        if self.folder.view is None or self.peer is None or self.folder.view.is_required:
+            return self.folder.view is None
+        if time.monotonic() - self._surveyed_at > SURVEY_S:
+            self._survey(self.peer.peers())
+        return self.borrows or self._has_clusters or bool(self.copying.keys() - self._excluded)
 
     @property
     def slots(self) -> int:
         """How many runs can work at the same time, as far as is known."""
         return max(stream.slots for stream in list(self._streams.values()))
 
-    def stream(self, *, at_home: bool = False) -> Stream:
-        """The stream for a run. Raises PeerError, and ValueError for an invalid requirement."""
-        if self.peer is None:
-            devices = ""
-        else:
-            devices = "home" if at_home else " and ".join(f"not peer == {name!r}" for name in self._excluded)
+    def stream(self, *, at_home: bool = False, means: FileMeans | None = None) -> Stream:
+        """The stream for a run, by default for most. Raises PeerError, and ValueError for an invalid requirement."""
+        if means is None:
+            means = FileMeans.EITHER if self.may_be_copied else FileMeans.VIEW
+        if self.peer is None or at_home or self.folder.view is None:
+            means = FileMeans.COPY
+        others = " and ".join(f"not peer == {name!r}" for name in self._excluded)
+        key = "home" if at_home and self.peer else others, means
         with self._lock:
-            if devices not in self._streams:
-                stream = self._streams[devices] = self._open(devices, self._placement)
+            if key not in self._streams:
+                stream = self._streams[key] = self._open(key[0], self._placement, means)
                 stream.window_min = WINDOW_MAX  # the caller limits what it submits
-            return self._streams[devices]
+            return self._streams[key]
 
     def leave_out(self, reasons: Mapping[str, str]) -> None:
         """Give these devices no further runs."""
@@ -162,7 +206,7 @@ class RunStreams:
 
     def _may_run_here(self, capabilities: Mapping[str, object]) -> bool:
         requires, _, program, *_ = self._placement
-        if program and not shutil.which(program):
+        if (program and not shutil.which(program)) or not all(map(os.path.exists, self._placement.local_paths)):
             return False
         if not requires:
             return True
@@ -170,8 +214,8 @@ class RunStreams:
         requirement = with_program_names(parse_requirement(requires), offered.__contains__)
         return undecided(requirement, offered) is not None
 
-    def _open(self, devices: str, placement: Placement) -> Stream:
-        requires, resources, program, duplicates, queue = placement
+    def _open(self, devices: str, placement: Placement, means: FileMeans = FileMeans.COPY) -> Stream:
+        requires, resources, program, duplicates, queue, local_paths = placement
         if self.peer is None:
             stream = session.stream(ACTIVITY, requires=requires, calling=self._calling, **resources.keywords())
             stream.on_event = self._show
@@ -179,12 +223,20 @@ class RunStreams:
         installed = installed_requirement(program) if program and devices != "home" else ""
         if installed and self.is_alone:
             installed = f"{installed} or home"  # the shell reports a missing program
-        parts = requires, devices, installed, "mine" if self._is_private else ""
+        calling = self._calling
+        if (terms := self.folder.view) and means is not FileMeans.COPY:
+            has_copies = means is FileMeans.EITHER
+            other_way = installed if has_copies else "home"
+            installed = other_way and f"{other_way} or ({require_view(terms.arch)})"
+            view = CallerView(terms, os.fsencode(self.folder.folder), has_copies=has_copies)
+            calling = msgspec.structs.replace(calling, view=view)
+        has_data = "" if all(map(os.path.exists, local_paths)) else "not home"
+        parts = requires, devices, installed, has_data, "mine" if self._is_private else ""
         asked = job_messages.OpenStream(
             activity=ACTIVITY,
             requires=" and ".join(f"({part})" for part in parts if part),
             resources=resources,
-            calling=self._calling,
+            calling=calling,
             duplicates=duplicates,
             queue=queue,
         )

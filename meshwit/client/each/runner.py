@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.client.each.halting import Halting
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.job_notices import JobNotices
-from meshwit.client.each.run_streams import RunStreams
+from meshwit.client.each.run_streams import FileMeans, RunStreams
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
@@ -116,6 +116,8 @@ class Runner:
         self._settlement = Settlement(self._folder, job, streams.name, allows_repeats=plan.options.allows_repeats)
         self._policy = self._settlement.policy
         self._policy.has_home = streams.has_home
+        self._policy.requires_view = bool(self._folder.view and self._folder.view.is_required)
+        self._settlement.has_runs_in_place = streams.has_home and bool(streams.home_obstacle)
         self.notices = JobNotices(streams, self._settlement)
         self._events: queue.SimpleQueue[tuple[_Try, Future[Any]] | BaseException | None] = queue.SimpleQueue()
         self._room = threading.Condition()
@@ -146,7 +148,7 @@ class Runner:
                     self._is_stopping = True
                     self._room.notify()
                 self._streams.end(cancel=bool(self._open))
-                if any(one.prepared and not one.prepared.in_place for one in self._open.values()):
+                if any(one.prepared and one.prepared.is_private for one in self._open.values()):
                     self._keep_leftovers()
         if input_error:
             raise input_error
@@ -215,14 +217,19 @@ class Runner:
             one = one._replace(command=plan.template.command(Inputs(run.values, run.number, one.slot), os.path.lexists))
             if len(os.fsencode(one.command)) > COMMAND_BYTES_MAX:
                 raise ValueError(f"the command is longer than {COMMAND_BYTES_MAX:,} bytes")
-            prepared = self._folder.prepare(one.command, run.values, plan.options, run.stdin, course=one.course)
+            may_be_copied = self._streams.may_be_copied and one.course.place is RunPlace.ANYWHERE
+            prepared = self._folder.prepare(
+                one.command, run.values, plan.options, run.stdin, course=one.course, may_be_copied=may_be_copied
+            )
             self.notices.announce_in_place(run.number, prepared)
             with self._room:
                 if self._is_stopping:
                     return
                 self._sizes[one.order] = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
-                at_home = prepared.in_place or (one.course.place > RunPlace.ANYWHERE and self._policy.has_home)
-                stream = self._streams.stream(at_home=at_home)
+                is_sent_home = one.course.place > RunPlace.ANYWHERE and self._policy.has_home
+                at_home = is_sent_home or (prepared.in_place and not prepared.has_view)
+                means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
+                stream = self._streams.stream(at_home=at_home, means=means if prepared.has_view else FileMeans.COPY)
                 one = self._open[one.order] = one._replace(prepared=prepared, stream=stream)
                 future = stream.submit(prepared.packed)
         except Exception as reason:
@@ -232,7 +239,7 @@ class Runner:
 
     def _receive(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
         if (alone := self._alone) is None or alone.order != one.order:
-            if alone is not None and _may_disturb(future, alone.course):
+            if alone is not None and _may_disturb(future, alone):
                 self._held.append((one, future))
             else:
                 self._settle(one, future, on_end)
@@ -262,7 +269,8 @@ class Runner:
             self._settle(one.discarded[0]._replace(stream=None), one.discarded[1], on_end)
             return
         if error is not None:
-            why = f"it {one.prepared.why_in_place}, but " if one.prepared and one.prepared.why_in_place else ""
+            why_in_place = one.prepared and not one.prepared.has_view and one.prepared.why_in_place
+            why = f"it {why_in_place}, but " if why_in_place else ""
             outcome = SettledRun(RunReply(started=time.time()).failed(why + str(error).partition("\n")[0]))
             record(outcome.reply).write()
         else:
@@ -329,11 +337,12 @@ class Runner:
             self._streams.store.find(blob.hash)
 
 
-def _may_disturb(future: Future[Any], alone: RunCourse) -> bool:
+def _may_disturb(future: Future[Any], alone: _Try) -> bool:
     """Whether a reply changes files that a run which must be alone may be using."""
     try:
         changes = unpack(future.result(), RunReply).changes
     except (Exception, CancelledError):
         return False
-    is_known = alone.place is RunPlace.ALONE and alone.contested
-    return any(path in changes for path in alone.contested) if is_known else bool(changes)
+    course = alone.course
+    is_known = course.place is RunPlace.ALONE and course.contested and not course.was_in_view
+    return any(path in changes for path in course.contested) if is_known else bool(changes)

@@ -343,7 +343,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         )
         context.plain_results = program.get("plain_results", False)
         context.device, context.variables = program.get("device", ""), program.get("variables", {})
-        context.job = program.get("job", "")
+        context.job, context.view_access = program.get("job", ""), program.get("view_access")
         context.memory_bytes, context.memory_max_bytes = program.get("memory", (0, 0))
         context.is_remote = program.get("is_remote", False)
     function_of = partial(_workshop.function_of, context=context)

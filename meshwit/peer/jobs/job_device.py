@@ -74,6 +74,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         open_store: opens the job store, or raises StoreError; None stores no jobs.
         past: remembers jobs whose results are gone; None remembers none.
         store: the files behind `blobs`; None in simulations.
+        private: meshwit's folders with keys, which no view may read.
         find_file: a blob's local file by hash and size, if present.
         wall: Unix time.
         functions: packages whose functions tasks may call by name.
@@ -106,6 +107,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     past: PastJobs | None = None
     store: BlobSource | None = None
     environments_bytes: int = 0
+    private: Sequence[Path] = ()
     find_file: Callable[[str, int], Path | None] = lambda *_: None
     script_processes: ScriptHost | None = None
     """Run the scripts of stored jobs; None runs them in this process."""

@@ -28,7 +28,7 @@ from meshwit.peer.remote_jobs.client import RemoteJobsClient
 from meshwit.peer.worker.worker_service import WorkerService
 
 if TYPE_CHECKING:
-    from meshwit.peer.jobs import environment_service, folder_service, replicated_jobs
+    from meshwit.peer.jobs import environment_service, folder_service, replicated_jobs, served_views, view_service
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
     from meshwit.peer.replication import replication_service
     from meshwit.peer.replication.replication_service import ReplicationService
@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 else:  # a peer in no mesh stores no jobs
     environment_service = lazy_module("meshwit.peer.jobs.environment_service")
     folder_service = lazy_module("meshwit.peer.jobs.folder_service")
+    served_views = lazy_module("meshwit.peer.jobs.served_views")
+    view_service = lazy_module("meshwit.peer.jobs.view_service")
     replicated_jobs = lazy_module("meshwit.peer.jobs.replicated_jobs")
     replication_service = lazy_module("meshwit.peer.replication.replication_service")
 
@@ -103,6 +105,10 @@ class JobServices:
         self._folders: folder_service.FolderService | None = None
         self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
         self.router.on_folder_message = lambda *message: self._folder_service().received(*message)
+        self._views: view_service.ViewService | None = None
+        self.worker_service.view_access = lambda *step: self._view_service().access_for(*step)
+        self.worker_service.capabilities = device.capabilities or {}
+        self.router.on_view_message = lambda *message: self._view_service().received(*message)
         self._environments: environment_service.EnvironmentService | None = None
         self.worker_service.environments.source = self._environment_service if device.environments_bytes else None
         self.router.on_package_message = lambda *message: self._environment_service().received(*message)
@@ -124,6 +130,13 @@ class JobServices:
             self.say, self.worker_service, self.leader_service, self._device.store, self.blobs.fetch, self._mesh.is_own
         )
         return self._folders
+
+    def _view_service(self) -> view_service.ViewService:
+        device, fetch = self._device, self.blobs.fetch
+        if self._views is None:
+            served = served_views.ServedViews(device, self.leader_service, self.worker_service, self._mesh.is_own)
+            self._views = view_service.ViewService(self.say, self.worker_service, served, fetch)
+        return self._views
 
     def _name_of(self, peer: PeerId) -> str:
         return self._device.name if peer == self.me else self._mesh.name_of(peer)
@@ -150,7 +163,7 @@ class JobServices:
         self.leader_service.close()
         self.worker_service.close()
         self.router.close()
-        for service in (self._folders, self._environments):
+        for service in (self._folders, self._views, self._environments):
             if service:
                 service.close()
 
@@ -167,7 +180,7 @@ class JobServices:
         if self.replicated is not None:
             self.replicated.replication.unlinked(peer)
         self.remote_jobs.unlinked(peer)
-        for service in (self._folders, self._environments):
+        for service in (self._folders, self._views, self._environments):
             if service:
                 service.unlinked(peer)
 

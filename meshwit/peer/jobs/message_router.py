@@ -14,7 +14,7 @@ from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
-from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
+from meshwit.peer.protocol.folders import FolderRequest, FolderResponse, ViewRequest, ViewResponse
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.remote_jobs import WatchMessage
 from meshwit.peer.protocol.replication import (
@@ -94,6 +94,7 @@ class MessageRouter:
         self._followers = followers
         self.on_package_message: Callable[..., None] = lambda *_: None
         self.on_folder_message: Callable[..., None] = lambda *_: None
+        self.on_view_message: Callable[..., None] = lambda *_: None
         self._loop = asyncio.get_running_loop()
         self._sleeps = SleepDetector(wall)
         self._heartbeat_timer: asyncio.TimerHandle | None = None
@@ -142,6 +143,8 @@ class MessageRouter:
                 self.on_package_message(peer, message)
             case FolderRequest() | FolderResponse():
                 self.on_folder_message(peer, message, buffers)
+            case ViewRequest() | ViewResponse():
+                self.on_view_message(peer, message, buffers)
             case _:
                 self._followers.received(peer, message, buffers)
 

@@ -156,9 +156,14 @@ class StreamLeader(Leader):
         """True if a peer's result for an item will count, and no second copy has started."""
         return self.state is JobState.RUNNING and self._step.scheduler.ledger.is_only_at(item, peer)
 
+    @property
+    def has_home(self) -> bool:
+        """Whether this device runs items too."""
+        return self._step.judge in self._step.workers
+
     def conclude(self, peer: PeerId, item: int) -> bool:
         """Let a peer's coming failure of an item count without a second opinion, unless this device can give one."""
-        if self._step.judge in self._step.workers or not self.runs_only_at(peer, item):
+        if self.has_home or not self.runs_only_at(peer, item):
             return False
         self._step.concluded.add(item)
         return True

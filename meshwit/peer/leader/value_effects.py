@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import array
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -91,9 +92,10 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
         items = [[*pair] for pair in zip(items, folder.files_for(step.number, paths, groups, others), strict=True)]
     if step.settings.runs_programs:
         runs = folder.runs_of(step.number, paths, has_home=step.judge in step.workers)
-        is_home, is_own = assign.peer == me, assign.peer in step.builders
+        peer = assign.peer
+        prepare = partial(runs.prepare, is_home=peer == me, is_own=peer in step.builders, has_view=peer in step.viewers)
         items = [
-            (PREPARED_RUN, item, runs.prepare(number, step.items[number], assign.peer, is_home=is_home, is_own=is_own))
+            (PREPARED_RUN, item, prepare(number, step.items[number], peer))
             for number, item in zip(assign.numbers, items, strict=True)
         ]
     return msgspec.structs.replace(assign, items=items)

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.environments.descriptions import CallerPython, PackagePin
+from meshwit.file_view.support import ViewTerms
+from meshwit.file_view.view_variables import select_shared
 from meshwit.lazy import lazy_pattern
 
 _OF_DEVICE: Final = lazy_pattern(
@@ -35,6 +37,23 @@ class MainImport(NamedTuple):
     module: str
     extends: tuple[str, ...] = ()
     is_unused: bool = False
+
+
+class CallerView(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Offers the caller's files and software to its owner's devices.
+
+    Attributes:
+        folder: its working directory.
+        local_paths: these are each device's own.
+        python: its interpreter, if the tasks are Python calls.
+        has_copies: the items also name the blobs of a copy, which a device with a view need not fetch.
+    """
+
+    terms: ViewTerms
+    folder: bytes
+    local_paths: tuple[bytes, ...] = ()
+    python: str = ""
+    has_copies: bool = False
 
 
 class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
@@ -65,6 +84,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         temporary_identity: of its temporary folder, by which a peer recognizes that it shares that folder.
         source_packages: those that were installed from a folder or repository, by top-level module.
         imports: of its main file; empty if none has effects.
+        view: None if its tasks use copies everywhere.
     """
 
     tenant: str
@@ -91,11 +111,16 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     temporary_identity: str = ""
     source_packages: dict[str, list[PackagePin]] = {}
     imports: list[MainImport] = []
+    view: CallerView | None = None
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
         tenant = self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant
         return CallingProgram(tenant, separate_stderr=self.separate_stderr, temporary_identity=self.temporary_identity)
+
+    def in_view(self) -> CallingProgram:
+        """The context for a device of the same owner that runs the caller's own Python in a view."""
+        return msgspec.structs.replace(self, environment=select_shared(self.environment), authkey=b"")
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """The context for other devices. Environment variables may hold passwords, so only same-owner devices get
@@ -110,6 +135,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
             removed={},
             authkey=b"",
             python=self.python if same_person else None,
+            view=self.view if same_person else None,
             source_packages={
                 name: pins for name, pins in self.source_packages.items() if same_person or name in self.packages
             },

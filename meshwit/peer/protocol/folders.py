@@ -1,4 +1,7 @@
-"""Messages with which functions use their caller's folder; see `programs.served_folder`. The body is one buffer."""
+"""Messages with which tasks use their caller's files; see `programs.served_folder` and `file_view.queries`.
+
+The body is one buffer. A view sends its requests only to a leader that has offered it.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,20 @@ class FolderRequest(msgspec.Struct, frozen=True, array_like=True, tag=90):
 
 
 class FolderResponse(msgspec.Struct, frozen=True, array_like=True, tag=91):
+    """The leader's answer."""
+
+    serial: int
+
+
+class ViewRequest(msgspec.Struct, frozen=True, array_like=True, tag=92):
+    """A view's query, with the fields of `FolderRequest`."""
+
+    step: int
+    serial: int
+    item: int | None
+
+
+class ViewResponse(msgspec.Struct, frozen=True, array_like=True, tag=93):
     """The leader's answer."""
 
     serial: int

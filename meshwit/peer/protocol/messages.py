@@ -5,11 +5,19 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
-from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
+from meshwit.peer.protocol.folders import FolderRequest, FolderResponse, ViewRequest, ViewResponse
 from meshwit.peer.protocol.remote_jobs import WatchMessage
 from meshwit.peer.protocol.replication import SuccessionMessage
 from meshwit.peer.protocol.tasks import JobMessage
 
 PeerMessage: TypeAlias = (
-    JobMessage | SuccessionMessage | WatchMessage | FolderRequest | FolderResponse | PackageRequest | PackageResponse
+    JobMessage
+    | SuccessionMessage
+    | WatchMessage
+    | FolderRequest
+    | FolderResponse
+    | PackageRequest
+    | PackageResponse
+    | ViewRequest
+    | ViewResponse
 )

@@ -422,6 +422,10 @@ class TaskHost:
         step = self._by_number.get(number)
         return None if step is None or step.orphaned_at is not None else (step.leader, step.opened.step)
 
+    def find(self, leader: PeerId, step: int) -> HostedStep | None:
+        """A step by its leader's number."""
+        return self._steps.get((leader, step))
+
     def hosted(self, number: int) -> HostedStep | None:
         """The step with a number of the pool."""
         return self._by_number.get(number)

@@ -15,7 +15,7 @@ import msgspec
 from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE
 from meshwit.codec import Buffer, Codec, UnreadValue
 from meshwit.lang.offer import Activity
-from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_environment import CallerEnvironment, current_environment
 from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.policy.work_kinds import task_kinds
 from meshwit.peer.protocol.software import unlike
@@ -45,6 +45,7 @@ class TaskProgram(msgspec.Struct, frozen=True):
         tasks_max: task limit per process; 0 for none.
         is_sandboxed: its leader may run code here only in a sandbox.
         runs_code: its tasks run whatever its leader chooses.
+        runs_program: they start programs.
     """
 
     fields: dict[str, Any]
@@ -53,6 +54,7 @@ class TaskProgram(msgspec.Struct, frozen=True):
     tasks_max: int = 0
     is_sandboxed: bool = False
     runs_code: bool = False
+    runs_program: bool = False
 
 
 class TaskPrograms:
@@ -107,6 +109,10 @@ class TaskPrograms:
             return opened.calling.environment.get("PATH")
         return self._caller_environment.get(opened.job, CallerEnvironment()).variables.get("PATH")
 
+    def variables_of(self, job: str) -> dict[str, str]:
+        """The environment in which the programs of a script that is led here start."""
+        return self._caller_environment.get(job, CallerEnvironment()).over(current_environment().variables)
+
     def runs_code(self, *, own: bool, same_person: bool) -> bool:
         """True if such a leader may run any code here without a sandbox."""
         granted = permissions_of(is_self=own, same_owner=same_person, pickles_allowed=self._pickles)
@@ -155,13 +161,14 @@ class TaskPrograms:
             fields["calling"] = msgspec.structs.asdict(
                 calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )
-            for name in ("python", "source_packages", "imports"):
+            for name in ("python", "source_packages", "imports", "view"):
                 fields["calling"][name] = msgspec.to_builtins(fields["calling"][name])
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max, is_sandboxed, runs_code)
         if own and opened.job in self._caller_environment:
             surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
-        return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code)
+        runs_program = any(call.runs_program for call in called)
+        return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code, runs_program=runs_program)
 
     def make_borrowed(
         self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]

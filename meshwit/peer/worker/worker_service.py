@@ -19,6 +19,7 @@ from meshwit.bench.resources import (
 from meshwit.bench.sizes import rough_size
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
+from meshwit.file_view.support import FILE_VIEW, ViewAccess, explain_copying
 from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
@@ -133,6 +134,9 @@ class WorkerService:
         self._fetch = fetch
         self.folder_access: Callable[[int], object] = lambda _: None
         """See `FolderService.access_for`."""
+        self.view_access: Callable[[int, PeerId], ViewAccess] | None = None
+        """See `ViewService.access_for`."""
+        self.capabilities: Mapping[str, object] = {}
         self._send = send
         self._loop = asyncio.get_running_loop()
         self._left: dict[int, int] = {}
@@ -164,6 +168,8 @@ class WorkerService:
                 self._perform(self.host.open(leader, message, buffers, now))
             case AssignBatch():
                 self.on_demand()
+                if self._skips_blobs(leader, message.step):
+                    message = msgspec.structs.replace(message, blobs=[])
                 self._perform(self.host.assign(leader, message, buffers, now))
             case ReturnItems():
                 self._perform(self.host.return_items(leader, message))
@@ -203,6 +209,22 @@ class WorkerService:
         if ticket.guest or not (ticket.device == self._me or self._is_own(PeerId(ticket.device))):
             return False, False
         return leader == self._me, self._is_own(leader)
+
+    def has_idle_slot_for(self, leader: PeerId, step: int) -> bool:
+        """Whether this device hosts a leader's step, and could start another of its tasks at once."""
+        hosted, pool = self.host.find(leader, step), self.pools.shared
+        return hosted is not None and hosted.granted > 0 and isinstance(pool, WorkerPool) and pool.free_slots > 0
+
+    def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
+        """Whether the tasks of a caller on another device see its files here."""
+        view = opened.calling and opened.calling.view
+        is_served = self._relation(leader, opened) == (False, True) and self.view_access is not None
+        return bool(view and is_served and not explain_copying(self.capabilities, view.terms.arch))
+
+    def _skips_blobs(self, leader: PeerId, step: int) -> bool:
+        hosted = self.host.find(leader, step)
+        view = hosted and hosted.opened.calling and hosted.opened.calling.view
+        return bool(hosted and view and view.has_copies and self._uses_view(leader, hosted.opened))
 
     def _refusal(self, leader: PeerId, opened: OpenStep) -> str:
         return self._policy.run_refusal(self._policy.ticket_from(leader, opened.job, opened.ticket))
@@ -388,6 +410,8 @@ class WorkerService:
             program = self.programs.make(opened, effect.buffers, own=own, same_person=same_person)
             if same_person and not own and program.tenant and opened.calling and opened.calling.serves_folder:
                 program.fields["folder_access"] = self.folder_access(effect.number)
+            if program.runs_program and (own or same_person) and self.capabilities.get(FILE_VIEW) and self.view_access:
+                program.fields["view_access"] = msgspec.structs.astuple(self.view_access(effect.number, effect.leader))
             self._activities[effect.number] = program.activity
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = program.runs_code

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshwit.bench.allowed_functions import RUNS_CODE
+from meshwit.file_view.support import ViewAccess
 from meshwit.lang.hints.declared import Hints
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Double, Map, Object, String, StringCollection
@@ -36,17 +37,18 @@ class Programs(Controller):
         include: StringCollection | None = None,
         input: String = "",
         timeout: Double = 0.0,
+        local: StringCollection | None = None,
     ) -> Map:
-        """Runs a shell command in a copy of the job's folder, as `meshwit each` does, and applies its changes.
+        """Runs a shell command in the job's folder, as `meshwit each` does, and applies its changes.
 
         `values` replaces `{}` in the command; a Map replaces `{name}`, and a collection `{1}`, `{2}`. They are quoted
         for the shell. `collect: Map(drag: "Cd = (.+)")` reads values from the output, `include` sends further files,
-        `input` is the standard input, and `timeout` is in seconds.
+        `input` is the standard input, `timeout` is in seconds, and `local` names paths that are each device's own.
 
         Returns the entries of a Map of values, the collected values, `exit_code`, `seconds`, `device`, `stdout` and
         `stderr`. A failed run gives a warning, not an error.
         """
-        call = script_runs.ScriptRun(command, values, collect, include, input, timeout)
+        call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local)
         return script_runs.run_call(call, context, _host(context))
 
     @activity(runs_program=True, requires=RUNS_CODE)
@@ -59,5 +61,11 @@ def _host(context: Context) -> run_host.RunHost:
     if not (context.own or context.pickles or context.may_run_programs):
         raise PermissionError("this device does not run the programs of other people")
     return run_host.RunHost(
-        context.device, context.blobs, context.cache, not context.is_remote, context.variables, is_own=context.own
+        context.device,
+        context.blobs,
+        context.cache,
+        is_home=not context.is_remote,
+        variables=context.variables,
+        is_own=context.own,
+        view_access=context.view_access and ViewAccess(*context.view_access),
     )

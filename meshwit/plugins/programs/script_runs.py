@@ -9,9 +9,12 @@ import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from meshwit.bench.capabilities import find_arch
+from meshwit.file_view.support import ViewTerms, is_wanted
 from meshwit.files.ledger import FileAccess
 from meshwit.lang.value_text import text_of
 from meshwit.model.display_text import one_line
+from meshwit.model.job_environment import IN_RUN_VARIABLE
 from meshwit.plugins.context import Context
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.execution import NESTING_VARIABLE, execute
@@ -37,6 +40,7 @@ class ScriptRun(NamedTuple):
     include: Sequence[str] | None = None
     input: str = ""
     timeout: float = 0.0
+    local: Sequence[str] | None = None
 
     @property
     def named(self) -> dict[str, Any]:
@@ -45,19 +49,23 @@ class ScriptRun(NamedTuple):
 
     def prepare(self, folder: CallerFolder, course: RunCourse, audience: Audience) -> PreparedRun:
         """Read the files of the run. Raises ValueError and OSError."""
-        return folder.prepare(*self.expand(), self.input.encode(), course=course, audience=audience)
+        stdin = self.input.encode()
+        return folder.prepare(*self.expand(), stdin, course=course, audience=audience, may_be_copied=False)
 
     def expand(self) -> tuple[str, list[str], CommandOptions]:
         """The command with its values, the values, and the options. Raises ValueError."""
         if not 0 <= self.timeout < 10**6:
             raise ValueError(f"the timeout is a number of seconds below a million, not {self.timeout:g}")
+        if relative := next((path for path in self.local or () if not os.path.isabs(os.path.expanduser(path))), ""):
+            raise ValueError(f"a local path is absolute, unlike {relative}")
+        local = tuple(os.fsencode(os.path.normpath(os.path.expanduser(path))) for path in self.local or ())
         command, values = self.command, []
         if self.values is not None:
             given = self.named.values() or (self.values if isinstance(self.values, list | tuple) else [self.values])
             values = ["" if each is None else text_of(each) for each in given]
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
-        return command, values, CommandOptions(self.include or (), timeout_s=self.timeout or None)
+        return command, values, CommandOptions(self.include or (), timeout_s=self.timeout or None, local_paths=local)
 
 
 def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]:
@@ -82,6 +90,7 @@ def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]
 def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
     """Calls in other processes may share files with this one, so a repeat keeps them from applying their changes."""
     folder = CallerFolder(context.resolve("."), context.blobs, os.environ, Audience.HOME)
+    folder.view = ViewTerms(find_arch()) if is_wanted(os.environ) and IN_RUN_VARIABLE not in os.environ else None
     settlement = Settlement(folder, context.job or folder.token, f"Program.Run {one_line(call.command, 60)}")
     outcome: SettledRun | RunCourse = RunCourse()
     with contextlib.ExitStack() as stack:
@@ -89,7 +98,8 @@ def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
             assert isinstance(outcome, RunCourse)
             prepared = call.prepare(folder, outcome, Audience.HOME)
             reply, packed = execute(prepared.packed, host, log=False)
-            if not attempt and (reply.changes or check_findings(Attempt({}, {}, reply.findings, reply.missed))):
+            may_repeat = reply.observations or check_findings(Attempt({}, {}, reply.findings, reply.missed))
+            if not attempt and (reply.changes or may_repeat):
                 stack.enter_context(hold_lock(lock_path(folder.folder, f"calls{os.environ.get(NESTING_VARIABLE, '')}")))
             if isinstance(outcome := settlement.settle(prepared, packed, uuid.uuid4().hex[:6]), SettledRun):
                 break
@@ -112,7 +122,7 @@ def report_run(call: ScriptRun, prepared: PreparedRun, settled: SettledRun, cont
     _warn_of_failure(reply, call.command, context)
     for warning in settled.warnings:
         context.warn(warning.code, warning.message, "Program.Run")
-    if why := prepared.why_in_place or reply.why_in_place:
+    if why := reply.observations is None and (prepared.why_in_place or reply.why_in_place):
         context.warn("ran-in-place", f"it ran in place on the job's device: it {why}", "Program.Run")
     for path, change in reply.changes.items():
         if change.kind is not EntryKind.FOLDER:

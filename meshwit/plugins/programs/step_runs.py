@@ -8,6 +8,8 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Any
 
+from meshwit.bench.capabilities import find_arch
+from meshwit.file_view.support import ViewTerms, is_wanted
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
@@ -51,7 +53,7 @@ class StepRuns:
     def _settlement(self) -> Settlement:
         return Settlement(self._folder, self._context.job or self._folder.token, "Program.Run")
 
-    def prepare(self, number: int, item: Any, peer: PeerId, *, is_home: bool, is_own: bool) -> object:
+    def prepare(self, number: int, item: Any, peer: PeerId, *, is_home: bool, is_own: bool, has_view: bool) -> object:
         """The request for an item's program, or the message with which the item fails on that peer."""
         try:
             course = self._courses.get(number, self._settlement.policy.start)
@@ -62,6 +64,7 @@ class StepRuns:
             self._folder.is_unrestricted = self.has_home
             call = ScriptRun(*self._arguments_of(item))
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
+            self._folder.view = ViewTerms(find_arch()) if has_view and is_wanted(os.environ) else None
             prepared = call.prepare(self._folder, course, audience)
             self._attempts[number, peer] = call, prepared
             return "the run needs the caller's device" if is_outsider(peer) and prepared.in_place else prepared.packed

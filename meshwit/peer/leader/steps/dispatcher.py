@@ -15,6 +15,8 @@ from typing import Any, Final, Protocol, assert_never
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES
+from meshwit.bench.program_requirements import PROGRAM, conditions
+from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, explain_copying
 from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import Path
 from meshwit.model.ids import PeerId
@@ -336,6 +338,14 @@ class Dispatcher:
                 if self._leaves_too_soon(step, peer, now) != (peer in step.leaving):
                     self._set_slots(step, peer, step.workers[peer], now)
 
+    def _offers_view(self, step: StepRun, worker: WorkerPeer) -> bool:
+        """A step that asks for programs uses those of its workers."""
+        home = next((other.capabilities for other in self.workers.values() if other.home), None) or {}
+        if any(condition.name.startswith(PROGRAM) for condition in conditions(step.settings.requires)):
+            return False
+        is_able = worker.own and FILE_VIEW in home and not explain_copying(worker.capabilities or {}, home.get("arch"))
+        return worker.home or (is_able and home.get(OBSTACLE) != TURNED_OFF)
+
     def _join(self, step: StepRun, worker: WorkerPeer, now: float) -> None:
         peers_max = step.settings.peers_max
         if peers_max and len(step.workers) >= peers_max:
@@ -348,6 +358,8 @@ class Dispatcher:
             step.lenders[worker.id], self.has_borrowed = worker.lender, True
         if worker.own or worker.home:
             step.builders.add(worker.id)
+        if step.settings.runs_programs and self._offers_view(step, worker):
+            step.viewers.add(worker.id)
         if worker.home and step.settings.runs_programs:
             step.judge = worker.id
         if isinstance(memory := (worker.capabilities or {}).get("memory"), int):

@@ -133,6 +133,8 @@ class StepRun:
         """Results of lenders that await verification. They do not count as `done`."""
         self.is_complete = complete
         self.builders: set[PeerId] = set()
+        self.viewers: set[PeerId] = set()
+        """The workers whose programs get a file view."""
         """Peers that may hand back a failed item while they build an environment for it."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()

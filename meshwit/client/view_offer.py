@@ -1,0 +1,58 @@
+"""Decides whether the tasks of a job are offered a file view, and finds the devices that need copies all the same."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+
+from meshwit.bench.capabilities import find_arch
+from meshwit.bench.program_requirements import PROGRAM, conditions, undecided, with_program_names
+from meshwit.bench.requirement_tree import Every, Has
+from meshwit.bench.requirements import parse_requirement
+from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, ViewTerms, explain_copying, is_wanted
+from meshwit.peer.control.views import PeerView
+from meshwit.system import SYSTEM
+
+
+def choose_terms(requires: str, members: Sequence[PeerView], program: str = "") -> ViewTerms | None:
+    """The terms for a job; None if it uses copies. Without `members`, it has no peer.
+
+    A job that is about the programs of its workers, by its requirement or because the caller lacks one, uses theirs.
+
+    Raises:
+        ValueError: the requirement is invalid, or demands a view that cannot be offered.
+    """
+    known = {name for member in members for name in member.capabilities}
+    requirement = with_program_names(parse_requirement(requires), known.__contains__)
+    names = {condition.name for condition in conditions(requirement)}
+    parts = requirement.parts if isinstance(requirement, Every) else [requirement]
+    is_required = any(isinstance(part, Has) and part.name == FILE_VIEW for part in parts)
+    own = next((member.capabilities for member in members if member.me), {FILE_VIEW: True})
+    if SYSTEM.name != "linux":
+        obstacle = "this device does not run Linux"
+    elif not is_wanted(os.environ) or own.get(OBSTACLE) == TURNED_OFF:
+        obstacle = TURNED_OFF
+    elif FILE_VIEW not in own:
+        obstacle = "this device's peer is older: restart it"
+    elif program and not shutil.which(program):
+        obstacle = f"{program} is not installed here"
+    elif not is_required and any(name.startswith(PROGRAM) for name in names):
+        return None
+    else:
+        return ViewTerms(find_arch(), is_required)
+    if is_required:
+        raise ValueError(f"the job requires a file view, but {obstacle}")
+    return None
+
+
+def list_copying(requires: str, members: Sequence[PeerView], arch: str) -> dict[str, str]:
+    """The other devices that may run a job but not in a view, each with the reason."""
+    known = {name for member in members for name in member.capabilities}
+    requirement = with_program_names(parse_requirement(requires), known.__contains__)
+    reasons = {}
+    for member in members:
+        offered: Mapping[str, object] = {**member.capabilities, "home": False, "mine": member.own, "runs_code": True}
+        if not member.me and member.state in ("alive", "suspect") and undecided(requirement, offered) is not None:
+            reasons[member.name] = explain_copying(member.capabilities, arch) if member.own else "it is not yours"
+    return {name: reason for name, reason in reasons.items() if reason}

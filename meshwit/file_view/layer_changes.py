@@ -1,0 +1,94 @@
+"""Turns a `Layer` into the changes that the caller's device applies."""
+
+from __future__ import annotations
+
+import stat
+import time
+from collections.abc import Container
+from typing import Final
+
+import msgspec
+
+from meshwit.file_view.layer import Layer
+from meshwit.file_view.nodes import PrivateContent, ViewNode
+from meshwit.file_view.queries import ViewFaultError
+from meshwit.workspace.entries import ABSENT_ENTRY, Content, ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.observations import IS_OWN, Dependence, ViewFaultKind
+from meshwit.workspace.paths import shown
+
+_CLOCK_LAG_NS: Final = 20 * 10**6
+"""The kernel dates files by a coarse clock."""
+_CHUNK_BYTES: Final = 1 << 20
+
+
+def collect_changes(layer: Layer, packer: ContentPacker, unfinished: Container[ViewNode] = ()) -> Entries:
+    """The changes, but for the files that are `unfinished`. Raises ViewFaultError and OSError."""
+    record = layer.record
+    changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
+    for path, node in layer.walk():
+        if node in unfinished:
+            continue
+        if (change := _describe(layer, packer, path, node)) is not None:
+            changes[path] = change
+        elif node.origin == path:  # it was moved away and back
+            changes.pop(path, None)
+    return {
+        record.observed.shorten(path): msgspec.structs.replace(change, source=record.observed.shorten(change.source))
+        for path, change in changes.items()
+    }
+
+
+def _describe(layer: Layer, packer: ContentPacker, path: bytes, node: ViewNode) -> PathEntry | None:
+    if stat.S_ISSOCK(node.mode):  # of no use once its process has ended
+        return None
+    if stat.S_ISLNK(node.mode):
+        return None if node.origin == path else PathEntry(EntryKind.LINK, node.target)
+    if not (node.is_folder or stat.S_ISREG(node.mode)) or node.links > 1:
+        kind = "hard link" if node.links > 1 else "special file"
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the {kind} {shown(path)}")
+    entry = _describe_attributes(node, layer.record.began_ns)
+    if node.is_folder:
+        return entry
+    if (content := node.content) is None or (node.status and content.appended_from == node.size == node.status.size):
+        is_same = node.status and (node.mode, node.modified_ns) == (node.status.mode, node.status.modified_ns)
+        return None if is_same and node.origin == path else msgspec.structs.replace(entry, source=node.origin)
+    if not content.is_pending:
+        return None
+    content.is_pending = False
+    is_in_place = node.origin in (path, b"") and path not in layer.vacated
+    if content.appended_from is not None and not node.has_new_attributes and is_in_place:
+        start, content.appended_from = content.appended_from, node.size
+        tail = _pack_tail(layer, packer, content, start, node.size)
+        return msgspec.structs.replace(entry, kind=EntryKind.APPENDED, content=tail)
+    if node.status and node.origin == path and not node.status.rights & IS_OWN:
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {shown(path)}, which belongs to someone else")
+    layer.depend(node, Dependence.CONTENT)
+    content.make_whole(layer.source)
+    content.resize(node.size)
+    content.is_pending = False
+    if not node.handles:
+        content.close()
+    whole = packer.file(content.file, node.size)
+    return msgspec.structs.replace(entry, content=whole, source=path if node.origin == path else b"")
+
+
+def _describe_attributes(node: ViewNode, began_ns: int) -> PathEntry:
+    kind, content = (EntryKind.FOLDER, b"") if node.is_folder else (EntryKind.FILE, None)
+    age_ns = time.time_ns() - node.modified_ns
+    is_kept = node.status is not None and node.status.modified_ns == node.modified_ns
+    if not is_kept and age_ns >= 0 and node.modified_ns >= began_ns - _CLOCK_LAG_NS:
+        return PathEntry(kind, content, node.mode & 0o777, age_ns=age_ns)
+    return PathEntry(kind, content, node.mode & 0o777, modified_ns=node.modified_ns or 1)
+
+
+def _pack_tail(layer: Layer, packer: ContentPacker, content: PrivateContent, start: int, stop: int) -> Content:
+    if stop - start <= _CHUNK_BYTES:
+        return packer.data(content.read(layer.source, start, stop - start))
+    tail = content.file.with_suffix(".tail")
+    try:
+        with tail.open("wb") as file:
+            for offset in range(start, stop, _CHUNK_BYTES):
+                file.write(content.read(layer.source, offset, min(_CHUNK_BYTES, stop - offset)))
+        return packer.file(tail, stop - start)
+    finally:
+        tail.unlink(missing_ok=True)

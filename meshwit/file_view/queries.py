@@ -1,0 +1,162 @@
+"""What a view asks the caller's device. Paths are absolute."""
+
+from __future__ import annotations
+
+from typing import Final, TypeAlias
+
+import msgspec
+
+from meshwit.workspace.entries import Entries
+from meshwit.workspace.observations import FileStatus, Observations, ViewFault, ViewFaultKind
+
+BLOCK_BYTES: Final = 128 * 1024
+"""The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
+
+
+class ViewFaultError(Exception):
+    """The attempt cannot go on in this view."""
+
+    def __init__(self, kind: ViewFaultKind, detail: str, path: bytes = b"") -> None:
+        super().__init__(detail)
+        self.fault = ViewFault(kind, detail, path)
+
+
+class FolderNames(msgspec.Struct, frozen=True, array_like=True):
+    """The `names` of a folder, joined by `/`, and for each one the file type of its mode, shifted into a byte.
+
+    Attributes:
+        changed_ns: of the folder; 0 if it is so recent that a further change could leave it the same.
+    """
+
+    names: bytes
+    types: bytes
+    changed_ns: int
+
+    def split(self) -> list[bytes]:
+        """The names, in the order of the caller's disk."""
+        return self.names.split(b"/") if self.names else []
+
+
+class FileBlocks(msgspec.Struct, frozen=True, array_like=True):
+    """Blocks of one version of a file, by their numbers."""
+
+    path: bytes
+    status: FileStatus
+    blocks: list[int]
+
+
+class CallerProfile(msgspec.Struct, frozen=True):
+    """Where and how the programs of a job start.
+
+    Attributes:
+        device: identifies the caller's device.
+        folder: free of symbolic links.
+        proof: shows the caller that a reply comes from a device that was served.
+    """
+
+    device: str
+    user: int
+    group: int
+    folder: bytes
+    shell: bytes
+    variables: dict[bytes, bytes]
+    proof: str = ""
+
+
+class DescribeCaller(msgspec.Struct, frozen=True, tag=0):
+    """Asks for the `CallerProfile`."""
+
+
+class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
+    """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`."""
+
+    paths: list[bytes]
+    folder: bytes = b""
+    entries_max: int = 0
+
+
+class ListNames(msgspec.Struct, frozen=True, tag=2):
+    """Asks for the `FolderNames`, unless they are still those of `changed_ns`."""
+
+    path: bytes
+    changed_ns: int = 0
+
+
+class ReadBlocks(msgspec.Struct, frozen=True, tag=3):
+    """Asks for the bytes of consecutive blocks."""
+
+    file: FileBlocks
+
+
+class NeedBlocks(msgspec.Struct, frozen=True, tag=4):
+    """Asks the view's own peer to cache blocks. It answers once it has the first `awaited`; for none, never."""
+
+    file: FileBlocks
+    awaited: int
+
+
+class ReportReads(msgspec.Struct, frozen=True, tag=5):
+    """What one task has read, for the caller's device to suggest to others. It has no answer."""
+
+    files: list[FileBlocks]
+
+
+class CommitChanges(msgspec.Struct, frozen=True, tag=6):
+    """Asks to validate a Python call, and to apply its changes.
+
+    Attributes:
+        process: its worker process.
+        has_raised: then it counts only if the caller's device cannot repeat it.
+        coordinated: changes that processes on one device would make in turns, by means of a lock.
+        is_live: the changes are those of a running training, which is not validated.
+    """
+
+    changes: Entries
+    observations: Observations
+    process: int
+    has_raised: bool = False
+    coordinated: list[bytes] = []
+    is_live: bool = False
+
+
+class NeedBlobs(msgspec.Struct, frozen=True, tag=7):
+    """Asks the view's own peer to fetch blobs, by hash and size, that it has skipped for a request."""
+
+    blobs: list[tuple[str, int]]
+
+
+ViewQuery: TypeAlias = (
+    DescribeCaller | ExaminePaths | ListNames | ReadBlocks | NeedBlocks | ReportReads | CommitChanges | NeedBlobs
+)
+
+
+class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The answer to any query.
+
+    Attributes:
+        error: the errno that the caller would have got.
+        statuses: None for an absent path, or an errno.
+        is_complete: they include all entries of the folder.
+        suggested: blocks that this device will probably need.
+        is_home_idle: the caller's device could start a task of the job at once.
+    """
+
+    fault: ViewFault | None = None
+    error: int = 0
+    caller: CallerProfile | None = None
+    statuses: dict[bytes, FileStatus | int | None] = {}
+    is_complete: bool = False
+    names: FolderNames | None = None
+    data: bytes = b""
+    suggested: list[FileBlocks] = []
+    is_home_idle: bool = False
+
+
+def count_blocks(size: int) -> int:
+    """The number of blocks that hold this many bytes."""
+    return -(-size // BLOCK_BYTES)
+
+
+def join_path(folder: bytes, name: bytes) -> bytes:
+    """The path of an entry."""
+    return folder + name if folder == b"/" else folder + b"/" + name

@@ -1,0 +1,143 @@
+"""Answers the file views of the jobs that this peer leads for a caller on its own device. Shell.
+
+Only devices of the same owner are served, and only while a step of the job runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from weakref import WeakKeyDictionary
+
+import msgspec
+
+from meshwit.file_view.call_commits import commit_call
+from meshwit.file_view.exports import ExportedFiles
+from meshwit.file_view.prefetch import PrefetchAdvisor
+from meshwit.file_view.queries import (
+    CallerProfile,
+    CommitChanges,
+    DescribeCaller,
+    ExaminePaths,
+    ListNames,
+    ReadBlocks,
+    ReportReads,
+    ViewAnswer,
+    ViewFaultError,
+    ViewQuery,
+)
+from meshwit.file_view.support import is_wanted
+from meshwit.file_view.view_variables import select_shared
+from meshwit.model.ids import PeerId
+from meshwit.peer.jobs.job_device import JobDevice
+from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.protocol.folders import ViewRequest
+from meshwit.peer.worker.worker_service import WorkerService
+from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
+from meshwit.programs.served_folder import stored_contents
+from meshwit.programs.view_runs import find_shell
+from meshwit.workspace.destination import Destination
+from meshwit.workspace.journal import undo_folder
+from meshwit.workspace.observations import ViewFault, ViewFaultKind
+
+
+class _ServedJob:
+    """Blocking. Raises OSError and ValueError."""
+
+    def __init__(self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path]) -> None:
+        self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
+        homes = Path.home(), Path(variables.get("HOME") or Path.home())
+        self._files = ExportedFiles(self.folder, homes, [*own, undo_folder()])
+        self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
+        self.destination: Destination | None = None
+
+    @cached_property
+    def _caller(self) -> CallerProfile:
+        secret = self._variables.get(HOME_VARIABLE, "").partition(":")[0]
+        return CallerProfile(
+            device=self._me,
+            user=os.geteuid(),
+            group=os.getegid(),
+            folder=self.folder,
+            shell=find_shell(self._variables.get("PATH")),
+            variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(self._variables).items()},
+            proof=secret and derive_view_proof(secret),
+        )
+
+    def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
+        if isinstance(query, ReportReads):
+            self._advisor.note_task(query.files)
+            return ViewAnswer()
+        if isinstance(query, DescribeCaller):
+            answer = ViewAnswer(caller=self._caller)
+        elif isinstance(query, ExaminePaths | ListNames | ReadBlocks):
+            answer = self._files.answer(query)
+        else:
+            raise ValueError(f"{type(query).__name__} is not for the leader")
+        suggested = self._advisor.suggest_after(peer, query.file, answer.data) if isinstance(query, ReadBlocks) else []
+        return msgspec.structs.replace(answer, suggested=suggested + self._advisor.suggest_shared(peer))
+
+
+class ServedViews:
+    """For one peer."""
+
+    def __init__(
+        self, device: JobDevice, leader: LeaderService, worker: WorkerService, is_own: Callable[[PeerId], bool]
+    ) -> None:
+        assert device.store is not None
+        self._me, self._store, self._fetch, self._own = device.me, device.store, device.blobs.fetch, device.private
+        self._leader, self._worker, self._is_own = leader, worker, is_own
+        self._jobs: WeakKeyDictionary[RunningJob, _ServedJob] = WeakKeyDictionary()
+
+    async def answer(self, peer: PeerId, request: ViewRequest, query: ViewQuery) -> ViewAnswer:
+        """Raises OSError and ValueError."""
+        job = self._leader.job_of_step(request.step) if peer == self._me or self._is_own(peer) else None
+        if job is None or (served := await self._open(job)) is None:
+            return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, "was refused the caller's files"))
+        try:
+            if isinstance(query, CommitChanges):
+                return await self._commit(peer, request.item, job, served, query)
+            answer = await asyncio.to_thread(served.answer, peer, query)
+        except ViewFaultError as error:
+            return ViewAnswer(fault=error.fault)
+        return msgspec.structs.replace(answer, is_home_idle=self._worker.has_idle_slot_for(self._me, request.step))
+
+    async def _open(self, job: RunningJob) -> _ServedJob | None:
+        if job not in self._jobs:
+            is_local = job.ticket is None or (job.ticket.device == self._me and not job.ticket.guest)
+            if job.calling is not None and job.calling.view is not None:
+                folder, variables = job.calling.view.folder, job.calling.environment
+            elif job.calling is None and job.roots and is_local:
+                folder, variables = os.fsencode(job.roots[0]), self._worker.programs.variables_of(job.id)
+            else:
+                return None
+            if not is_wanted(os.environ):
+                return None
+            self._jobs.setdefault(job, await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own))
+        return self._jobs[job]
+
+    async def _commit(
+        self, peer: PeerId, item: int | None, job: RunningJob, served: _ServedJob, query: CommitChanges
+    ) -> ViewAnswer:
+        if not (isinstance(stream := job.leader, StreamLeader) and job.calling):
+            raise ValueError("only Python calls commit their own changes")
+        if query.changes:
+            stream.forbid_duplicates()
+            if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
+                raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
+            if item is None or not stream.runs_only_at(peer, item):
+                raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+            if query.has_raised and not stream.conclude(peer, item):
+                raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
+        if served.destination is None:
+            served.destination = Destination(Path(os.fsdecode(served.folder)), self._store, job.id, job.calling.name)
+            served.destination.note_work_in_place()  # calls on the caller's device use the files themselves
+        observed = msgspec.structs.replace(query.observations, folder=served.folder)
+        query = msgspec.structs.replace(query, observations=observed)
+        await asyncio.to_thread(commit_call, served.destination, query, has_home=stream.has_home)
+        return ViewAnswer()

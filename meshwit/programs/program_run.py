@@ -1,0 +1,113 @@
+"""Starts the program of a request, and collects its output, wherever its files come from."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.programs.messages import RunReply, RunRequest
+from meshwit.programs.process import Spawner, run_process, shell_arguments
+from meshwit.programs.run_host import RunHost
+from meshwit.workspace.copy_changes import replace_root
+from meshwit.workspace.entries import ContentPacker
+
+LOGGED_BYTES: Final = 2000
+"""The end of each output stream that goes into the job's log."""
+EXAMINED_BYTES: Final = 16 * 1024
+"""The end of stderr in which the cause of a failure is looked for."""
+FULL_BYTES: Final = 64 * 1024
+"""With less free space after a run, its files may be cut short."""
+SHUTDOWN_S: Final = 3.0
+"""Delay after SIGTERM. If the whole device is stopping, the run then counts as lost instead of failed."""
+
+
+@dataclass
+class ProgramRun:
+    """One attempt on this device.
+
+    Attributes:
+        proof, missing_locales: see `RunReply`.
+        logs: the end of its output goes into the job's log.
+        shell: runs its command; by default, that of this device.
+    """
+
+    request: RunRequest
+    host: RunHost
+    variables: dict[str, str]
+    proof: str
+    missing_locales: list[str]
+    logs: bool
+    shell: str = ""
+    packer: ContentPacker = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.packer = ContentPacker(self.host.store)
+
+    def run(
+        self,
+        private: Path,
+        folder: Path,
+        on_start: Callable[[Callable[[], None]], None] | None = None,
+        launcher: Spawner | None = None,
+    ) -> RunReply:
+        """Run it in a folder, with its streams in `private`; see `run_process`. Raises OSError if it cannot start."""
+        request, host, command = self.request, self.host, os.fsdecode(self.request.command)
+        arguments = [self.shell, "-c", command] if self.shell else shell_arguments(command, self.variables.get("PATH"))
+        stdin = Path(os.devnull)
+        if not isinstance(request.stdin, bytes):
+            stdin = request.stdin.bind(host.store).path
+        elif request.stdin:
+            (stdin := private / "stdin").write_bytes(request.stdin)
+        with contextlib.ExitStack() as stack:
+            streams = [stack.enter_context(stdin.open("rb", buffering=0))]
+            streams += [stack.enter_context(open(private / name, "ab", 0)) for name in ("stdout", "stderr")]
+            stack.callback(os.umask, os.umask(request.umask & 0o077))
+            started, began = time.time(), time.monotonic()
+            ended = run_process(arguments, folder, self.variables, streams, request.timeout_s, on_start, launcher)
+        if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
+            time.sleep(SHUTDOWN_S)
+        reply = RunReply(
+            exit_code=max(0, ended.code),
+            signal=max(0, -ended.code),
+            started=started,
+            seconds=time.monotonic() - began,
+            device=host.name,
+            left_processes=ended.left_processes,
+            timed_out=ended.timed_out,
+            proof=self.proof,
+            missing_locales=self.missing_locales,
+        )
+        return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
+
+    def add_output(self, reply: RunReply, private: Path, roots: tuple[bytes, bytes] | None = None) -> RunReply:
+        """Move its output into the reply, with the first of the `roots` replaced by the second. Raises OSError."""
+        if shutil.disk_usage(private).free < FULL_BYTES:
+            raise OSError(f"the disk of {self.host.scratch} is full")
+        for name in ("stdout", "stderr"):
+            if (file := private / name).stat().st_size:
+                if roots:
+                    replace_root(file, *roots)
+                reply = msgspec.structs.replace(reply, **{name: self.packer.file(file, file.stat().st_size)})
+                if self.logs and b"\0" not in (end := _read_end(file, LOGGED_BYTES)):
+                    print(end.decode(errors="replace").removesuffix("\n"))
+                file.unlink()
+        return reply
+
+
+def read_errors(private: Path) -> bytes:
+    """The end of what a run has written to stderr. Raises OSError."""
+    return _read_end(private / "stderr", EXAMINED_BYTES)
+
+
+def _read_end(file: Path, size: int) -> bytes:
+    with file.open("rb") as output:
+        output.seek(max(0, file.stat().st_size - size))
+        return output.read(size)

@@ -1,0 +1,211 @@
+"""The worker's side of a run in a file view. Each worker process keeps one view while runs follow each other."""
+
+from __future__ import annotations
+
+import dataclasses
+import errno
+import os
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from meshwit.bench.capabilities import find_arch
+from meshwit.blob import Blob
+from meshwit.file_view.caller_files import CallerFiles
+from meshwit.file_view.mounted_view import MountedView, ViewShape, find_exempt
+from meshwit.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
+from meshwit.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
+from meshwit.file_view.support import SWITCH_VARIABLE, NoViewError, ViewAccess
+from meshwit.programs.messages import RunReply
+from meshwit.programs.missing_programs import find_reported
+from meshwit.programs.program_run import ProgramRun, read_errors
+from meshwit.programs.run_host import RunHost, adopt_all_variables
+from meshwit.system import SYSTEM
+from meshwit.system.mounting.device_paths import list_device_paths
+from meshwit.system.mounting.launching import LauncherLink, describe_obstacle
+from meshwit.workspace.entries import Content
+from meshwit.workspace.observations import Observations, ViewFault, ViewFaultKind
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+IDLE_S: Final = 60.0
+RETRY_S: Final = 60.0
+"""After a mount has failed, runs use copies for this long."""
+REPORTED_RUNS: Final = 3
+"""Of each job and process. Later runs would teach little more about what to prefetch."""
+STALLED_SHARE_MAX: Final = 0.05
+"""A run that times out after waiting for files longer than this share of its time is repeated."""
+_HOME: Final = "home"
+
+
+@dataclasses.dataclass
+class _Job:
+    key: object
+    caller: CallerProfile
+    shape: ViewShape
+    runs: int = 0
+
+
+class _KeptView:
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._view: MountedView | None = None
+        self._source: CallerFiles | RemoteFiles = CallerFiles()
+        self._link: PeerLink | None = None
+        self._job: _Job | None = None
+        self._failure = "", -RETRY_S
+        self._used_at = 0.0
+
+    def connect(self, access: ViewAccess) -> PeerLink:
+        if self._link is None or self._link.access != access:
+            if self._link is not None:
+                self._link.close()
+            self._link = PeerLink(access)
+        return self._link
+
+    def run(self, program: ProgramRun, home: Path | None) -> RunReply:
+        request, host = program.request, program.host
+        with self._lock:
+            try:
+                link = self.connect(host.view_access) if host.view_access else None
+                job = self._open_job(program, home, link)
+                view = self._mount(job, link, host.scratch)
+                if isinstance(self._source, RemoteFiles) and link:
+                    self._source.link, self._source.may_give_back = link, not request.is_final
+                view.begin(job.caller.folder, (request.job, request.snapshot))
+                job.runs += 1
+                return self._run(_adapt(program, job), view, job, link)
+            except BaseException:
+                self._discard()
+                raise
+            finally:
+                self._used_at = time.monotonic()
+
+    def _open_job(self, program: ProgramRun, home: Path | None, link: PeerLink | None) -> _Job:
+        key = program.request.job, program.request.local_paths, home
+        if self._job is None or self._job.key != key:
+            if home is not None:
+                folder, shell = os.path.realpath(os.fsencode(home)), find_shell(program.variables.get("PATH"))
+                caller = CallerProfile(_HOME, os.geteuid(), os.getegid(), folder, shell, {})
+            else:
+                assert link is not None
+                described = link.ask(DescribeCaller()).caller
+                assert described is not None
+                caller = described
+            paths = list_device_paths(caller.user, is_home=home is not None).including(program.request.local_paths)
+            shape = ViewShape(caller.device, caller.user, caller.group, paths, find_exempt(caller.folder))
+            self._job = _Job(key, caller, shape)
+        return self._job
+
+    def _mount(self, job: _Job, link: PeerLink | None, scratch: Path) -> MountedView:
+        if self._view is not None and self._view.shape == job.shape and self._view.is_served:
+            return self._view
+        self._discard()
+        if time.monotonic() - self._failure[1] < RETRY_S:
+            raise NoViewError(self._failure[0])
+        self._source = RemoteFiles(job.shape.device, link) if link and job.shape.device != _HOME else CallerFiles()
+        try:
+            self._view = MountedView(LauncherLink.start(), job.shape, self._source, scratch, job.caller.folder)
+        except OSError as reason:
+            self._failure = describe_obstacle(reason), time.monotonic()
+            raise NoViewError(self._failure[0]) from None
+        threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
+        return self._view
+
+    def _run(self, program: ProgramRun, view: MountedView, job: _Job, link: PeerLink | None) -> RunReply:
+        def end_at_fault(kill: Callable[[], None]) -> None:
+            view.on_fault = lambda: threading.Thread(target=kill).start()  # killing takes requests
+
+        reply = RunReply(device=program.host.name, proof=program.proof)
+        with view.keeping_leftovers(program.request.job):
+            try:
+                reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
+                if fault := self._find_fault(program, reply, view):
+                    view.fail(fault)
+                reply = program.add_output(reply, view.private)
+            except OSError as reason:
+                view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
+            view.on_fault = lambda: None
+            changes, observed, read_blocks = view.finish(program.packer, has_processes=False)
+        if job.runs <= REPORTED_RUNS:
+            send_quietly(link, ReportReads(read_blocks))
+        if observed.fault and observed.fault.kind is ViewFaultKind.SERVING:
+            self._discard()
+        return msgspec.structs.replace(reply, changes=changes, observations=observed)
+
+    def _find_fault(self, program: ProgramRun, reply: RunReply, view: MountedView) -> ViewFault | None:
+        if not view.is_served:
+            return ViewFault(ViewFaultKind.SERVING, "lost its view")
+        if not isinstance(self._source, RemoteFiles):
+            return None
+        if reply.timed_out and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
+            return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
+        for name in find_reported(read_errors(view.private), os.environ.get("PATH")):
+            return ViewFault(ViewFaultKind.UNSUPPORTED, f"needed {name}, which only {program.host.name} has")
+        return None
+
+    def _discard(self) -> None:
+        if self._view is not None:
+            self._view.close()
+            self._view = None
+
+    def _expire(self, view: MountedView) -> None:
+        while self._view is view:
+            time.sleep(IDLE_S / 4)
+            with self._lock:
+                if self._view is view and time.monotonic() - self._used_at > IDLE_S:
+                    self._discard()
+
+
+_kept: Final = _KeptView()
+
+
+def run_in_view(program: ProgramRun, home: Path | None) -> RunReply:
+    """Run a request that offers a view. `home` is the caller's folder if this is its device. Raises NoViewError."""
+    request, host = program.request, program.host
+    if home is None and not (host.view_access and request.view and request.view.arch == find_arch()):
+        raise NoViewError("")  # the capabilities of this device say why
+    try:
+        if home is None:
+            fetch_skipped(host, [request.stdin])
+        return _kept.run(program, home)
+    except ViewFaultError as error:
+        return RunReply(device=host.name, proof=program.proof, observations=Observations(fault=error.fault))
+
+
+def fetch_skipped(host: RunHost, contents: Iterable[Blob | Content]) -> None:
+    """Fetch blobs of a request on another device than the caller's; see `CallerView.has_copies`. Raises OSError."""
+    assert host.view_access is not None
+    if blobs := [(content.hash, content.size) for content in contents if not isinstance(content, bytes)]:
+        try:
+            _kept.connect(host.view_access).ask(NeedBlobs(blobs))
+        except ViewFaultError as error:
+            raise OSError(errno.EIO, f"it {error}") from None
+
+
+def find_shell(search_path: str | None) -> bytes:
+    """The shell for a caller's commands. Call it on its device."""
+    found = (shutil.which(name, path=path) for path in (search_path, None) for name in SYSTEM.posix_shells)
+    return os.fsencode(os.path.abspath(next(filter(None, found), "/bin/sh")))
+
+
+def _adapt(program: ProgramRun, job: _Job) -> ProgramRun:
+    """The run with the caller's shell and variables. A job that it starts uses copies."""
+    caller = job.caller
+    if caller.device == _HOME:
+        variables = program.variables | {name: text for name, text in program.host.variables.items() if name == "PWD"}
+    else:
+        variables = job.shape.paths.add_drivers(adopt_all_variables(caller.variables))
+    return dataclasses.replace(
+        program,
+        variables=variables | {SWITCH_VARIABLE: "off"},
+        proof=program.proof or caller.proof,
+        missing_locales=[],
+        shell=os.fsdecode(caller.shell),
+    )

@@ -1,0 +1,103 @@
+"""The paths of a Linux device that are not files of its user: kernel interfaces, services and GPU drivers."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from typing import Final, NamedTuple
+
+KERNEL_FOLDERS: Final = (b"/proc", b"/sys", b"/dev")
+SYSTEM_FOLDERS: Final = (b"/usr", b"/etc", b"/bin", b"/sbin", b"/lib", b"/lib32", b"/lib64", b"/libx32", b"/nix/store")
+DRIVER_FOLDER: Final = b"/.meshwit-drivers"
+_SERVICES: Final = (
+    b"/run/avahi-daemon",
+    b"/run/dbus",
+    b"/run/nscd",
+    b"/run/nslcd",
+    b"/run/systemd",
+    b"/run/samba",
+    b"/var/lib/sss",
+    b"/tmp/.ICE-unix",
+    b"/tmp/.X11-unix",
+)
+"""Libraries try their sockets unasked, and do without them."""
+_OF_SESSION: Final = (b"at-spi", b"bus", b"dconf", b"doc", b"gvfsd", b"pipewire-0", b"pulse", b"systemd", b"wayland-0")
+_OF_NETWORK: Final = (b"/etc/resolv.conf", b"/etc/hosts", b"/etc/hostname", b"/etc/machine-id")
+_OF_HARDWARE: Final = (
+    b"/run/udev",
+    b"/run/nvidia*",
+    b"/etc/OpenCL/vendors",
+    b"/etc/vulkan/icd.d/nvidia*",
+    b"/usr/share/vulkan/icd.d/nvidia*",
+    b"/usr/share/glvnd/egl_vendor.d/*nvidia*",
+    b"/usr/share/nvidia",
+)
+_DRIVER_LIBRARY: Final = re.compile(
+    rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|(GLX|EGL|GLESv2|GLESv1_CM|vdpau)_nvidia|dxcore)\.so[\d.]*"
+)
+"""These must have the version of the kernel's driver. The CUDA toolkit need not, so it is the caller's."""
+
+
+class DevicePaths(NamedTuple):
+    """What a view takes from the device instead of from the caller.
+
+    Attributes:
+        bound: the path on the device, by the path in the view.
+        hidden: the caller's paths that are absent.
+    """
+
+    bound: dict[bytes, bytes]
+    hidden: tuple[bytes, ...] = ()
+
+    def add_drivers(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """The variables with which programs find this device's GPU drivers before the caller's."""
+        folder = os.fsdecode(DRIVER_FOLDER)
+        names = ("PATH", "LD_LIBRARY_PATH") if any(path.startswith(DRIVER_FOLDER) for path in self.bound) else ()
+        return {**variables, **{name: ":".join(filter(None, (folder, variables.get(name)))) for name in names}}
+
+    def including(self, paths: Iterable[bytes]) -> DevicePaths:
+        """With further paths of this device."""
+        return self._replace(bound=self.bound | {path: path for path in paths})
+
+
+def list_device_paths(user: int, *, is_home: bool) -> DevicePaths:
+    """The paths for a caller with this user id, on its own device or on another one."""
+    services = (*_SERVICES, *(b"/run/user/%d/%s" % (user, name) for name in _OF_SESSION))
+    if is_home:
+        return DevicePaths({path: path for path in (*KERNEL_FOLDERS, *services) if os.path.exists(path)})
+    hardware = (path for pattern in _OF_HARDWARE for path in glob.glob(pattern))
+    bound = {path: path for path in (*KERNEL_FOLDERS, *_OF_NETWORK, *hardware) if os.path.exists(path)}
+    return DevicePaths(bound | {DRIVER_FOLDER + b"/" + name: file for name, file in _list_drivers()}, services)
+
+
+@cache
+def _list_drivers() -> list[tuple[bytes, bytes]]:
+    found: dict[bytes, bytes] = {}
+    for file in _list_libraries():
+        if _DRIVER_LIBRARY.fullmatch(name := os.path.basename(file)) and _has_own_word_size(file):
+            found.setdefault(name, file)
+    if found and (tool := shutil.which("nvidia-smi")):
+        found[b"nvidia-smi"] = os.fsencode(tool)
+    return list(found.items())
+
+
+def _list_libraries() -> Iterator[bytes]:
+    """In the order of the dynamic loader."""
+    for folder in filter(None, os.fsencode(os.environ.get("LD_LIBRARY_PATH", "")).split(b":")):
+        yield from glob.glob(os.path.join(glob.escape(os.path.abspath(folder)), b"lib*.so*"))
+    if os.path.exists("/dev/nvidiactl") or os.path.exists("/dev/dxg"):
+        with contextlib.suppress(OSError):
+            listing = subprocess.run([shutil.which("ldconfig") or "/sbin/ldconfig", "-p"], capture_output=True)
+            yield from re.findall(rb"=> (/.*)", listing.stdout)
+
+
+def _has_own_word_size(file: bytes) -> bool:
+    with contextlib.suppress(OSError), open(file, "rb") as library, open("/proc/self/exe", "rb") as own:
+        return library.read(5) == own.read(5)
+    return False

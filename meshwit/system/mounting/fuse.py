@@ -1,0 +1,309 @@
+"""The kernel's FUSE protocol, version 7.38, as <linux/fuse.h> defines it. No wheel offers it without libfuse."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import struct
+import sys
+import time
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+ROOT_NODE: Final = 1
+OPENED_TO_EXECUTE: Final = 0x20
+"""A flag of `open` that only the kernel sets."""
+RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
+EXPIRES_MINOR: Final = 38
+"""From this version on, which is Linux 6.2, a name can expire while the pages of its file stay cached."""
+_WRITE_BYTES_MAX: Final = 1 << 20
+_FOREVER_S: Final = 10**8
+_UNKNOWN_INODE: Final = 0xFFFFFFFF
+_ASYNC_READ, _ATOMIC_O_TRUNC, _BIG_WRITES, _WRITEBACK_CACHE = 1, 1 << 3, 1 << 5, 1 << 16
+_PARALLEL_DIROPS, _MAX_PAGES, _CACHE_SYMLINKS = 1 << 18, 1 << 22, 1 << 23
+_FEATURES: Final = (
+    _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _WRITEBACK_CACHE | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
+)
+_DIRECT_IO, _KEEP_CACHE = 1, 2
+_SET_MODE, _SET_SIZE, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 5, 1 << 8
+_INVALIDATE_INODE, _INVALIDATE_ENTRY = 2, 3
+_REQUEST: Final = struct.Struct("<IIQQ8xI4x")
+_REPLY: Final = struct.Struct("<IiQ")
+_ENTRY: Final = struct.Struct("<Q8xQQ8x")
+_ATTRIBUTES: Final = struct.Struct("<3Q3q7I12x")
+_OPENED: Final = struct.Struct("<QI4x")
+_RANGE: Final = struct.Struct("<QQI")
+_NAME: Final = struct.Struct("<QQII")
+
+
+class NodeAttributes(NamedTuple):
+    """What `stat` shows of a node. The kernel caches it, unless it `is_watched`."""
+
+    node: int
+    inode: int
+    mode: int
+    size: int
+    blocks: int
+    names: int
+    modified_ns: int
+    changed_ns: int
+    is_watched: bool = False
+
+
+class OpenedFile(NamedTuple):
+    """`is_direct` bypasses the kernel's cache."""
+
+    handle: int
+    is_direct: bool
+
+
+class FuseFilesystem(Protocol):
+    """Methods raise OSError. A `lookup` that returns None is cached by the kernel; ENOENT is not.
+
+    Attributes:
+        thread: of the program that makes the current request.
+        entry_s: how long the kernel may cache the name that was last returned; None for ever.
+    """
+
+    thread: int
+    entry_s: int | None
+
+    def lookup(self, folder: int, name: bytes) -> NodeAttributes | None: ...
+    def forget(self, node: int, lookups: int) -> None: ...
+    def examine(self, node: int) -> NodeAttributes: ...
+    def check_access(self, node: int, mask: int) -> None: ...
+    def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes: ...
+    def read_link(self, node: int) -> bytes: ...
+    def make(self, folder: int, name: bytes, mode: int, target: bytes = b"") -> NodeAttributes: ...
+    def create(self, folder: int, name: bytes, mode: int, flags: int) -> tuple[NodeAttributes, OpenedFile]: ...
+    def link(self, node: int, folder: int, name: bytes) -> NodeAttributes: ...
+    def remove(self, folder: int, name: bytes) -> None: ...
+    def rename(self, folder: int, name: bytes, new_folder: int, new_name: bytes, flags: int) -> None: ...
+    def open(self, node: int, flags: int) -> OpenedFile: ...
+    def read(self, node: int, offset: int, size: int) -> bytes: ...
+    def write(self, handle: int, offset: int, data: memoryview) -> None: ...
+    def flush(self, handle: int) -> None: ...
+    def release(self, handle: int) -> None: ...
+    def open_folder(self, node: int) -> int: ...
+    def list_folder(self, handle: int, offset: int, size: int) -> bytes: ...
+    def use_extended_attributes(self, node: int, new_name: bytes) -> None: ...
+    def measure_disk(self) -> os.statvfs_result: ...
+
+
+def pack_names(names: Iterable[tuple[bytes, int]]) -> list[bytes]:
+    """The records that `list_folder` returns, for names with their modes. An offset counts records."""
+    return [
+        _NAME.pack(_UNKNOWN_INODE, place, len(name), mode >> 12) + name + bytes(-len(name) % 8)
+        for place, (name, mode) in enumerate(names, 1)
+    ]
+
+
+class FuseConnection:
+    """Answers the requests for one mount, in which every file belongs to `user` and `group`.
+
+    Args:
+        lock: held during each request.
+        on_error: receives any exception besides OSError. The request fails.
+        reports_closes: whether the file system needs `flush`.
+
+    Attributes:
+        minor: the version of the kernel's protocol.
+    """
+
+    def __init__(
+        self,
+        device: int,
+        files: FuseFilesystem,
+        owner: tuple[int, int],
+        lock: contextlib.AbstractContextManager[object],
+        on_error: Callable[[Exception], None],
+        *,
+        reports_closes: bool = False,
+    ) -> None:
+        self.minor = 0
+        self._device, self._files, self._owner, self._lock, self._on_error = device, files, owner, lock, on_error
+        self._handlers: dict[int, Callable[[int, memoryview], bytes | None]] = {
+            1: self._lookup,
+            2: lambda node, body: files.forget(node, int.from_bytes(body[:8], "little")),
+            3: lambda node, _: self._pack_status(files.examine(node)),
+            4: self._set_attributes,
+            5: lambda node, _: files.read_link(node),
+            6: self._make_link,
+            8: lambda node, body: self._pack_entry(files.make(node, _name(body[16:]), _number(body))),
+            9: lambda node, body: self._pack_entry(files.make(node, _name(body[8:]), 0o40000 | _number(body))),
+            10: self._remove,
+            11: self._remove,
+            12: lambda node, body: self._rename(node, body, body[8:], 0),
+            13: self._link,
+            14: lambda node, body: _pack_opened(files.open(node, _number(body))),
+            15: lambda node, body: files.read(node, *_RANGE.unpack_from(body)[1:]),
+            16: self._write,
+            17: self._measure_disk,
+            18: self._release,
+            21: self._set_extended_attribute,
+            23: self._list_extended_attributes,
+            26: self._initialize,
+            27: lambda node, _: _OPENED.pack(files.open_folder(node), 0),
+            28: lambda _, body: files.list_folder(*_RANGE.unpack_from(body)),
+            29: self._release,
+            34: self._check_access,
+            35: self._create,
+            36: lambda *_: None,  # an interruption: every request is answered soon anyway
+            42: self._forget_many,
+            43: self._allocate,
+            45: lambda node, body: self._rename(node, body, body[16:], _number(body[8:])),
+        }
+        if reports_closes:
+            self._handlers[25] = self._flush
+
+    def serve(self) -> None:
+        """Run until the mount is gone. After ENOSYS, the kernel stops making that kind of request."""
+        buffer = memoryview(bytearray(_WRITE_BYTES_MAX + 4096))
+        while True:
+            try:
+                size = os.readv(self._device, [buffer])
+            except FileNotFoundError:  # the request was interrupted
+                continue
+            except OSError:
+                return
+            _, code, unique, node, self._files.thread = _REQUEST.unpack_from(buffer)
+            error, reply = errno.ENOSYS, b""
+            if handler := self._handlers.get(code):
+                with self._lock:
+                    try:
+                        if (result := handler(node, buffer[_REQUEST.size : size])) is None:
+                            continue
+                        error, reply = 0, result
+                    except OSError as reason:
+                        error = reason.errno or errno.EIO
+                    except Exception as reason:  # without a reply, the program could not even be killed
+                        error = errno.EIO
+                        self._on_error(reason)
+            self._send(-error, unique, reply)
+
+    def expire_name(self, folder: int, name: bytes, *, drop: bool) -> None:
+        """Make the kernel look up a name again. With `drop`, it also frees its pages, and detaches mounts below it.
+
+        It waits for requests in that folder, so call it from another thread than `serve`, and without the lock.
+        """
+        self._send(_INVALIDATE_ENTRY, 0, struct.pack("<QII", folder, len(name), not drop) + name + b"\0")
+
+    def expire_attributes(self, node: int) -> None:
+        """Make the kernel ask for the attributes of a node again."""
+        self._send(_INVALIDATE_INODE, 0, struct.pack("<Qqq", node, -1, 0))
+
+    def _send(self, code: int, unique: int, body: bytes) -> None:
+        try:
+            os.writev(self._device, [_REPLY.pack(_REPLY.size + len(body), code, unique), body])
+        except OSError:  # the request or the name is gone
+            return
+
+    def _pack_attributes(self, node: NodeAttributes) -> bytes:
+        modified_s, modified_ns = divmod(node.modified_ns, 10**9)
+        changed_s, changed_ns = divmod(node.changed_ns, 10**9)
+        times = modified_s, modified_s, changed_s, modified_ns, modified_ns, changed_ns
+        return _ATTRIBUTES.pack(node.inode, node.size, node.blocks, *times, node.mode, node.names, *self._owner)
+
+    def _pack_entry(self, node: NodeAttributes) -> bytes:
+        entry_s = _FOREVER_S if self._files.entry_s is None else self._files.entry_s
+        return _ENTRY.pack(node.node, entry_s, 0 if node.is_watched else _FOREVER_S) + self._pack_attributes(node)
+
+    def _pack_status(self, node: NodeAttributes) -> bytes:
+        return struct.pack("<Q8x", 0 if node.is_watched else _FOREVER_S) + self._pack_attributes(node)
+
+    def _initialize(self, _: int, body: memoryview) -> bytes:
+        _, self.minor, read_ahead, offered = struct.unpack_from("<4I", body)
+        limits = 64, 48, _WRITE_BYTES_MAX, 1, _WRITE_BYTES_MAX // 4096, 0
+        return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & _FEATURES, *limits)
+
+    def _lookup(self, folder: int, body: memoryview) -> bytes:
+        found = self._files.lookup(folder, _name(body))
+        return self._pack_entry(found) if found else _ENTRY.pack(0, _FOREVER_S, 0) + bytes(_ATTRIBUTES.size)
+
+    def _forget_many(self, _: int, body: memoryview) -> None:
+        for node, lookups in struct.iter_unpack("<QQ", body[8 : 8 + 16 * _number(body)]):
+            self._files.forget(node, lookups)
+
+    def _set_attributes(self, node: int, body: memoryview) -> bytes:
+        valid, size, modified_s, modified_ns, mode = struct.unpack_from("<I12xQ16xq12xI4xI", body)
+        modified_ns = time.time_ns() if valid & _SET_MTIME_NOW else modified_s * 10**9 + modified_ns
+        changed = self._files.change(
+            node,
+            mode=mode if valid & _SET_MODE else None,
+            size=size if valid & _SET_SIZE else None,
+            modified_ns=modified_ns if valid & _SET_MTIME else None,
+        )
+        return self._pack_status(changed)
+
+    def _allocate(self, node: int, body: memoryview) -> bytes:
+        offset, length, mode = struct.unpack_from("<8xQQI", body)
+        if mode & ~1:  # anything but keeping the size
+            raise OSError(errno.EOPNOTSUPP, "")
+        if not mode and offset + length > self._files.examine(node).size:
+            self._files.change(node, mode=None, size=offset + length, modified_ns=None)
+        return b""
+
+    def _make_link(self, folder: int, body: memoryview) -> bytes:
+        name, target, _ = bytes(body).split(b"\0")
+        return self._pack_entry(self._files.make(folder, name, 0o120777, target))
+
+    def _link(self, folder: int, body: memoryview) -> bytes:
+        return self._pack_entry(self._files.link(int.from_bytes(body[:8], "little"), folder, _name(body[8:])))
+
+    def _create(self, folder: int, body: memoryview) -> bytes:
+        node, opened = self._files.create(folder, _name(body[16:]), _number(body[4:]), _number(body))
+        return self._pack_entry(node) + _pack_opened(opened)
+
+    def _remove(self, folder: int, body: memoryview) -> bytes:
+        self._files.remove(folder, _name(body))
+        return b""
+
+    def _rename(self, folder: int, body: memoryview, names: memoryview, flags: int) -> bytes:
+        name, new_name, _ = bytes(names).split(b"\0")
+        self._files.rename(folder, name, int.from_bytes(body[:8], "little"), new_name, flags)
+        return b""
+
+    def _write(self, _: int, body: memoryview) -> bytes:
+        handle, offset, size = _RANGE.unpack_from(body)
+        self._files.write(handle, offset, body[40 : 40 + size])
+        return struct.pack("<I4x", size)
+
+    def _flush(self, _: int, body: memoryview) -> bytes:
+        self._files.flush(int.from_bytes(body[:8], "little"))
+        return b""
+
+    def _release(self, _: int, body: memoryview) -> bytes:
+        self._files.release(int.from_bytes(body[:8], "little"))
+        return b""
+
+    def _check_access(self, node: int, body: memoryview) -> bytes:
+        self._files.check_access(node, _number(body))
+        return b""
+
+    def _set_extended_attribute(self, node: int, body: memoryview) -> bytes:
+        self._files.use_extended_attributes(node, bytes(body[8:]).partition(b"\0")[0])
+        raise OSError(errno.EOPNOTSUPP, "")
+
+    def _list_extended_attributes(self, node: int, body: memoryview) -> bytes:
+        self._files.use_extended_attributes(node, b"")
+        return b"" if _number(body) else bytes(8)
+
+    def _measure_disk(self, *_: object) -> bytes:
+        disk = self._files.measure_disk()
+        counts = disk.f_blocks, disk.f_bfree, disk.f_bavail, disk.f_files, disk.f_ffree
+        return struct.pack("<5Q3I28x", *counts, disk.f_bsize, 255, disk.f_frsize)
+
+
+def _pack_opened(opened: OpenedFile) -> bytes:
+    return _OPENED.pack(opened.handle, _KEEP_CACHE | (_DIRECT_IO if opened.is_direct else 0))
+
+
+def _name(body: memoryview) -> bytes:
+    return bytes(body[:-1])
+
+
+def _number(body: memoryview) -> int:
+    return int.from_bytes(body[:4], "little")

@@ -1,0 +1,216 @@
+"""Starts programs whose root folder is a FUSE mount: `python -I -S launcher.py DESCRIPTOR`.
+
+It needs no privilege, because it enters a user namespace. The mount exists only in its own mount namespace, so it ends
+with the last process there. Once the mount is its root, nothing can be imported any more. So it uses only the standard
+library, which also makes it start quickly.
+
+It obeys the process at the other end of a socket, which serves the mount:
+
+    ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
+    ("enter", [(source, target), ...])          -> ("entered",)
+    ("spawn", arguments, folder, variables, umask), with descriptors
+                                                -> ("started", pid), then ("ended", code, has_descendants)
+    ("count",)                                  -> ("descendants", whether any are left)
+    ("clear",)                                  -> ("cleared",), once they are killed
+    ("exec", arguments, folder, variables)      -> nothing
+
+Any of them may be answered by ("failed", errno, what).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import marshal
+import os
+import select
+import signal
+import socket
+import sys
+from collections.abc import Mapping, Sequence
+
+TYPE_CHECKING = False  # `typing` takes longer to import than all the rest
+if TYPE_CHECKING:
+    from typing import Any
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+SYNC_S = 1.0
+"""Output that a running program has written reaches the server within this time, even if it keeps the file open."""
+_CLONE_NEWNS, _CLONE_NEWUSER = 0x20000, 0x10000000
+_MS_NOSUID_NODEV, _MS_RBIND, _MNT_DETACH = 6, 0x5000, 2
+_PR_SET_CHILD_SUBREAPER = 36
+_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
+"""Numbers of the system call, which only some C libraries wrap."""
+_DESCRIPTORS_MAX = 8
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def send_message(channel: socket.socket, message: tuple[Any, ...], descriptors: Sequence[int] = ()) -> None:
+    """Raises OSError."""
+    data = marshal.dumps(message, 4)
+    data = len(data).to_bytes(4, "little") + data
+    sent = socket.send_fds(channel, [data], descriptors) if descriptors else 0
+    if sent < len(data):
+        channel.sendall(data[sent:])
+
+
+def receive_message(channel: socket.socket) -> tuple[tuple[Any, ...], list[int]]:
+    """The next message, and the descriptors that came with it. Raises OSError."""
+    head, descriptors, _, _ = socket.recv_fds(channel, 4, _DESCRIPTORS_MAX)
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)
+    size, data = int.from_bytes(head, "little"), b""
+    while len(data) < size and (more := channel.recv(size - len(data))):
+        data += more
+    if not data or len(data) < size:
+        raise ConnectionResetError(errno.ECONNRESET, "the other process of the view has ended")
+    return marshal.loads(data), descriptors
+
+
+def _call(name: str, *arguments: object) -> None:
+    if getattr(_libc, name)(*arguments) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), name)
+
+
+class Launcher:
+    """Turns this process, which must have one thread, into the launcher."""
+
+    def __init__(self, channel: socket.socket) -> None:
+        self._channel, self._folder = channel, b""
+        self._running = 0
+        self._root = -1
+
+    def serve(self) -> None:
+        """Obey until the socket is closed."""
+        wake, waker = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        signal.set_wakeup_fd(waker, warn_on_full_buffer=False)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        with contextlib.suppress(ConnectionError):
+            while True:
+                ready = select.select([self._channel.fileno(), wake], [], [], SYNC_S if self._running else None)[0]
+                if wake in ready:
+                    os.read(wake, 4096)
+                    self._reap()
+                elif ready:
+                    self._obey(*receive_message(self._channel))
+                else:
+                    _libc.syncfs(self._root)
+        self._clear()
+
+    def _obey(self, message: tuple[Any, ...], descriptors: list[int]) -> None:
+        action, *arguments = message
+        try:
+            reply = getattr(self, f"_{action}")(*arguments, *([descriptors] if descriptors else ()))
+        except ConnectionError:
+            raise
+        except OSError as reason:
+            reply = "failed", reason.errno, os.fsdecode(reason.filename or action)
+        except ValueError:  # a null byte
+            reply = "failed", errno.EINVAL, action
+        for descriptor in descriptors:
+            os.close(descriptor)
+        if reply:
+            send_message(self._channel, reply)
+
+    def _mount(self, user: int, group: int, folder: bytes) -> None:
+        maps = {"setgroups": "deny", "uid_map": f"{user} {os.geteuid()} 1", "gid_map": f"{group} {os.getegid()} 1"}
+        _call("unshare", _CLONE_NEWUSER | _CLONE_NEWNS)
+        for name, text in maps.items():
+            with open(f"/proc/self/{name}", "wb", buffering=0) as file:
+                file.write(text.encode())
+        with open("/dev/fuse", "r+b", buffering=0) as device:  # it must be opened within the namespace
+            options = f"fd={device.fileno()},rootmode=40000,user_id={user},group_id={group}".encode()
+            _call("mount", b"meshwit", folder, b"fuse.meshwit", ctypes.c_ulong(_MS_NOSUID_NODEV), options)
+            self._folder = folder
+            send_message(self._channel, ("mounted",), [device.fileno()])
+
+    def _enter(self, binds: Sequence[tuple[bytes, bytes]]) -> tuple[str]:
+        for source, target in binds:
+            _call("mount", source, self._folder + target, None, ctypes.c_ulong(_MS_RBIND), None)
+        os.chdir(self._folder)
+        if hasattr(_libc, "pivot_root"):
+            _call("pivot_root", b".", b".")
+        else:
+            _call("syscall", ctypes.c_long(_PIVOT_ROOT.get(os.uname().machine, -1)), b".", b".")
+        _call("umount2", b".", _MNT_DETACH)
+        os.chdir("/")
+        sys.path.clear()
+        self._root = os.open("/", os.O_RDONLY | os.O_DIRECTORY)
+        return ("entered",)
+
+    def _spawn(
+        self,
+        arguments: Sequence[bytes],
+        folder: bytes,
+        variables: Mapping[bytes, bytes],
+        umask: int,
+        descriptors: Sequence[int],
+    ) -> tuple[str, int]:
+        _call("prctl", _PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        os.umask(umask)
+        streams = [(os.POSIX_SPAWN_DUP2, descriptor, place) for place, descriptor in enumerate(descriptors[:3])]
+        for descriptor in descriptors[3:]:
+            os.set_inheritable(descriptor, True)
+        os.chdir(folder)
+        try:
+            self._running = os.posix_spawn(
+                arguments[0],
+                list(arguments),
+                variables,
+                file_actions=streams,
+                setsid=True,
+                setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
+            )
+        finally:
+            os.chdir("/")
+        return "started", self._running
+
+    def _exec(self, arguments: Sequence[bytes], folder: bytes, variables: Mapping[bytes, bytes]) -> None:
+        os.chdir(folder)
+        os.execve(arguments[0], list(arguments), variables)
+
+    def _reap(self) -> bool:
+        """Returns whether children are left."""
+        code, has_children = None, True
+        try:
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                if ended[0] == self._running:
+                    code, self._running = os.waitstatus_to_exitcode(ended[1]), 0
+        except ChildProcessError:
+            has_children = False
+        if code is not None:
+            send_message(self._channel, ("ended", code, has_children))
+        return has_children
+
+    def _count(self) -> tuple[str, bool]:
+        return "descendants", self._reap()
+
+    def _clear(self) -> tuple[str]:
+        """Orphans become children of this process, so killing children until none is left reaches all descendants."""
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.waitpid(-1, os.WNOHANG)
+                for pid in (children := _list_children()):
+                    os.kill(pid, signal.SIGKILL)
+                for pid in children:
+                    os.waitpid(pid, 0)
+        self._running = 0
+        return ("cleared",)
+
+
+def _list_children() -> list[int]:
+    children = []
+    with contextlib.suppress(OSError), open(f"/proc/self/task/{os.getpid()}/children", "rb") as file:
+        return list(map(int, file.read().split()))
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
+            if int(file.read().rpartition(b")")[2].split()[1]) == os.getpid():
+                children.append(int(name))
+    return children
+
+
+if __name__ == "__main__":
+    os.set_inheritable(int(sys.argv[1]), False)
+    Launcher(socket.socket(fileno=int(sys.argv[1]))).serve()

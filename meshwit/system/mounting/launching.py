@@ -1,0 +1,170 @@
+"""The serving process's end of a `launcher`, and whether this device can have one."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from meshwit.system.mounting import launcher
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+PROBE_S: Final = 20.0
+RESTRICTION: Final = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
+APPARMOR: Final = "AppArmor forbids mounts in user namespaces"
+NO_NAMESPACES: Final = "user namespaces are not allowed"
+NO_FUSE: Final = "/dev/fuse is missing or not accessible"
+PROFILED_ENV: Final = Path("/usr/local/libexec/meshwit/env")
+"""A copy of `env` for which an AppArmor profile allows user namespaces. The programs that it starts inherit that."""
+
+
+class LaunchedProcess:
+    """A program in a view, with the methods of `subprocess.Popen` that are needed to end it."""
+
+    def __init__(self, pid: int, owner: LauncherLink) -> None:
+        self.pid = pid
+        self.returncode: int | None = None
+        self._owner, self._ended = owner, threading.Event()
+
+    def wait(self, timeout: float | None = None) -> int:
+        """Only one thread may wait without a timeout; any other learns the result from it."""
+        if timeout is not None and not self._ended.wait(timeout):
+            raise subprocess.TimeoutExpired("", timeout)
+        if self.returncode is None:
+            self.returncode = self._owner.await_end()
+            self._ended.set()
+        return self.returncode
+
+
+class LauncherLink:
+    """Commands a launcher. Methods raise OSError.
+
+    Attributes:
+        has_descendants: processes outlived the last program.
+    """
+
+    def __init__(self, channel: socket.socket, process: subprocess.Popen[bytes] | None = None) -> None:
+        self.has_descendants = False
+        self._channel, self._process = channel, process
+
+    @classmethod
+    def start(cls) -> LauncherLink:
+        """Start a launcher. It has its own session, so that it outlives this process and can kill what is left."""
+        ours, theirs = socket.socketpair()
+        with theirs, contextlib.ExitStack() as stack:
+            stack.enter_context(ours)
+            process = subprocess.Popen(
+                build_command(theirs),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                cwd="/",
+                pass_fds=[theirs.fileno()],
+                start_new_session=True,
+            )
+            stack.pop_all()
+        return cls(ours, process)
+
+    def close(self) -> None:
+        """End the launcher, its programs and the mount."""
+        self._channel.close()
+        if self._process is not None:
+            try:
+                self._process.wait(1.0)
+            except subprocess.TimeoutExpired:
+                self._process.kill()
+                self._process.wait()
+
+    def mount(self, user: int, group: int, folder: Path) -> int:
+        """Mount on an empty folder, and return the descriptor that serves the mount."""
+        return self._ask(("mount", user, group, os.fsencode(folder)))[1][0]
+
+    def enter(self, binds: Sequence[tuple[bytes, bytes]]) -> None:
+        """Put paths of this device over paths of the mount, which then becomes the root."""
+        self._ask(("enter", list(binds)))
+
+    def spawn(
+        self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str], descriptors: Sequence[int]
+    ) -> LaunchedProcess:
+        """Start a program in a new session. The first three descriptors are its standard streams."""
+        umask = os.umask(0o077)
+        os.umask(umask)
+        message = "spawn", list(map(os.fsencode, arguments)), os.fsencode(folder), _encode(variables), umask
+        return LaunchedProcess(self._ask(message, descriptors)[0][1], self)
+
+    def replace_launcher(self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str]) -> None:
+        """Let the launcher become a program."""
+        with contextlib.suppress(ConnectionResetError):
+            self._ask(("exec", list(map(os.fsencode, arguments)), os.fsencode(folder), _encode(variables)))
+
+    def await_end(self) -> int:
+        """The exit code of the running program, negative for a signal."""
+        _, code, self.has_descendants = launcher.receive_message(self._channel)[0]
+        return int(code)
+
+    def end_descendants(self, linger_s: float) -> bool:
+        """Kill the processes that outlive the last program by this time. Returns whether there were any."""
+        until = time.monotonic() + linger_s
+        while self.has_descendants and time.monotonic() < until:
+            time.sleep(0.01)
+            self.has_descendants = self._ask(("count",))[0][1]
+        if self.has_descendants:
+            self._ask(("clear",))
+        return self.has_descendants
+
+    def _ask(self, message: tuple[Any, ...], descriptors: Sequence[int] = ()) -> tuple[tuple[Any, ...], list[int]]:
+        launcher.send_message(self._channel, message, descriptors)
+        reply, received = launcher.receive_message(self._channel)
+        if reply[0] == "failed":
+            raise OSError(reply[1], os.strerror(reply[1]), reply[2])
+        return reply, received
+
+
+def build_command(channel: socket.socket) -> list[str]:
+    """The command for a launcher that inherits this socket."""
+    prefix = [str(PROFILED_ENV)] if is_restricted() and PROFILED_ENV.exists() else []
+    return [*prefix, sys.executable, "-I", "-S", launcher.__file__, str(channel.fileno())]
+
+
+def _encode(variables: Mapping[str, str]) -> dict[bytes, bytes]:
+    return {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
+
+
+def is_restricted() -> bool:
+    """Whether AppArmor limits user namespaces, as on Ubuntu since 24.04."""
+    with contextlib.suppress(OSError):
+        return RESTRICTION.read_bytes().strip() == b"1"
+    return False
+
+
+@cache
+def find_obstacle() -> str:
+    """Why this process cannot mount a view; empty if it can. It tries, which takes some hundredths of a second."""
+    try:
+        with tempfile.TemporaryDirectory() as folder, contextlib.closing(LauncherLink.start()) as link:
+            link._channel.settimeout(PROBE_S)
+            os.close(link.mount(os.geteuid(), os.getegid(), Path(folder)))
+    except OSError as reason:
+        return describe_obstacle(reason)
+    return ""
+
+
+def describe_obstacle(reason: OSError) -> str:
+    """The reason why `LauncherLink.mount` failed, in a few words."""
+    if reason.filename == "/dev/fuse":
+        return NO_FUSE
+    if is_restricted() and reason.errno in (errno.EPERM, errno.EACCES):
+        return APPARMOR
+    if reason.filename == "unshare" or str(reason.filename).startswith("/proc/self/"):
+        return NO_NAMESPACES
+    return f"mounting fails: {reason.strerror or reason}"

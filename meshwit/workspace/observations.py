@@ -1,0 +1,231 @@
+"""What an attempt in a file view has learned about the caller's files, and whether that still holds. Core.
+
+Paths are absolute and free of symbolic links, since the kernel resolves those one name at a time.
+"""
+
+from __future__ import annotations
+
+import enum
+import fnmatch
+import stat
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+
+from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
+from meshwit.workspace.paths import is_bytecode
+
+MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES = 1, 2, 4, 8, 16
+"""The bits of `FileStatus.rights`. The first three are those of access(2)."""
+_KINDS: Final = {stat.S_IFREG: EntryKind.FILE, stat.S_IFDIR: EntryKind.FOLDER, stat.S_IFLNK: EntryKind.LINK}
+
+
+class FileStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The result of `lstat` on the caller's device, with what the caller may do there, and the target of a link."""
+
+    mode: int
+    size: int = 0
+    modified_ns: int = 0
+    changed_ns: int = 0
+    disk: int = 0
+    inode: int = 0
+    names: int = 1
+    blocks: int = 0
+    rights: int = 0
+    target: bytes = b""
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """Equal if the path has not changed. For a folder, that says nothing about its contents."""
+        if stat.S_ISDIR(self.mode):
+            return (self.mode,)
+        return self.mode, self.size, self.modified_ns, self.changed_ns, self.inode
+
+    def as_entry(self) -> PathEntry:
+        """The same state, as `validation` takes it."""
+        kind = _KINDS.get(stat.S_IFMT(self.mode), EntryKind.OMITTED)
+        return PathEntry(kind, None, self.mode & 0o777, self.size, self.modified_ns)
+
+
+class Dependence(enum.IntEnum):
+    """How much of a path can have influenced an attempt."""
+
+    NAME = 0
+    """What kind of thing has this name, if any; or nothing at all, if the attempt overwrote it or appended to it."""
+    EMPTINESS = 1
+    """It appended to an empty or new file, and may have noticed that, to begin with a header."""
+    STATUS = 2
+    CONTENT = 3
+
+
+class Observation(msgspec.Struct, array_like=True, gc=False):
+    """One path, as the attempt first found it."""
+
+    status: FileStatus | None
+    dependence: Dependence = Dependence.NAME
+
+
+class ListingUse(enum.IntEnum):
+    """Which changes to a folder's names can matter to whoever listed it."""
+
+    IMPORT = 0
+    """None: Python lists the folders of its modules at every start."""
+    PATTERN = 1
+    """A shell listed it, so those that match the patterns of the command."""
+    SEARCH = 2
+    """Removed names. Otherwise runs that write beside their inputs could never overlap."""
+    WHOLE = 3
+
+
+class ObservedListing(msgspec.Struct, array_like=True):
+    """The `names` of a folder, joined by `/`, and its `FileStatus.changed_ns` if that identifies them."""
+
+    use: ListingUse
+    names: bytes
+    changed_ns: int
+
+
+class ViewFaultKind(enum.IntEnum):
+    """Why a view could not give an attempt what it needed."""
+
+    SERVING = 0
+    CHANGED = 1
+    PRIVATE = 2
+    UNSUPPORTED = 3
+    """A copy of the folder may do."""
+    SPECIAL = 4
+    """Only the folder itself will do."""
+    RECALLED = 5
+
+
+class ViewFault(msgspec.Struct, frozen=True, array_like=True):
+    """`detail` completes "it ..."."""
+
+    kind: ViewFaultKind
+    detail: str
+    path: bytes = b""
+
+
+class Observations(msgspec.Struct, omit_defaults=True):
+    """All that one attempt has seen, except the system's own folders.
+
+    Attributes:
+        folder: its working directory. Changes below it have relative paths, and all others absolute ones.
+        shared_folders: it made these in a way that accepts an existing folder, as `mkdir -p` does.
+        fault: the first one; the attempt does not count.
+    """
+
+    folder: bytes = b""
+    paths: dict[bytes, Observation] = {}
+    listings: dict[bytes, ObservedListing] = {}
+    shared_folders: list[bytes] = []
+    fault: ViewFault | None = None
+
+    def shorten(self, path: bytes) -> bytes:
+        """An absolute path in the form that changes have."""
+        return path.removeprefix(self.folder.rstrip(b"/") + b"/") or path
+
+    def lengthen(self, path: bytes) -> bytes:
+        """The reverse of `shorten`."""
+        return path if path.startswith(b"/") else self.folder.rstrip(b"/") + b"/" + path
+
+    def describe_seen(self, paths: Iterable[bytes]) -> dict[bytes, PathEntry]:
+        """What the attempt saw at these paths of changes."""
+        found = ((path, self.paths.get(self.lengthen(path))) for path in paths)
+        return {path: seen.status.as_entry() if seen and seen.status else ABSENT_ENTRY for path, seen in found}
+
+    def was_read(self, path: bytes) -> bool:
+        """Whether the attempt read the earlier content at the path of a change."""
+        seen = self.paths.get(self.lengthen(path))
+        return seen is not None and seen.dependence is Dependence.CONTENT
+
+
+class KnownUses(NamedTuple):
+    """What is known about an attempt beyond its observations, with the paths that changes have.
+
+    Attributes:
+        appended: files to which it appends the same, whether or not they are empty.
+        filled: folders into which it writes, whoever made them.
+        patterns: those of its command.
+    """
+
+    appended: Container[bytes] = ()
+    filled: Container[bytes] = ()
+    patterns: Iterable[bytes] = ()
+
+
+class CurrentFiles(NamedTuple):
+    """Looks at the caller's files, by absolute paths.
+
+    Attributes:
+        status: needs only the fields of `FileStatus.version`, and the `changed_ns` of a folder.
+    """
+
+    status: Callable[[bytes], FileStatus | None]
+    names: Callable[[bytes], Iterable[bytes]]
+
+
+def find_outdated(
+    observed: Observations, changes: Mapping[bytes, PathEntry], known: KnownUses, now: CurrentFiles
+) -> list[bytes]:
+    """The paths on which an attempt depends and that have changed since, in the form that changes have."""
+    outdated = []
+    shared = set(observed.shared_folders)
+    for path, seen in observed.paths.items():
+        status = now.status(path)
+        if (status and status.version) != (seen.status and seen.status.version):
+            short = observed.shorten(path)
+            is_shared = path in shared or short in known.filled
+            if not _is_harmless(path, seen, status, changes.get(short), is_shared, short in known.appended):
+                outdated.append(short)
+    for path, listing in observed.listings.items():
+        status = now.status(path)
+        if listing.use is ListingUse.IMPORT or (status and status.changed_ns == listing.changed_ns):
+            continue
+        if next(_find_relevant(observed, path, set(now.names(path)), known), None) is not None:
+            outdated.append(observed.shorten(path))
+    return outdated
+
+
+def _is_harmless(
+    path: bytes, seen: Observation, now: FileStatus | None, change: PathEntry | None, is_shared: bool, appends: bool
+) -> bool:
+    before, kind = seen.status, now and stat.S_IFMT(now.mode)
+    if is_bytecode(path):
+        return True
+    if change is None:
+        return (
+            seen.dependence is Dependence.NAME
+            and before is not None
+            and stat.S_IFMT(before.mode) == kind != stat.S_IFLNK
+        )
+    fills_cache = before is None and b"/.cache/" in path + b"/"  # any run would have stored the same
+    if change.kind is EntryKind.FOLDER:
+        return kind == stat.S_IFDIR and (before is not None or is_shared or fills_cache)
+    if change.kind is EntryKind.APPENDED:
+        is_blind = seen.dependence is Dependence.NAME or (seen.dependence is Dependence.EMPTINESS and appends)
+        return is_blind and kind == stat.S_IFREG
+    is_file = change.kind is EntryKind.FILE and kind in (stat.S_IFREG, None)
+    return is_file and (seen.dependence is Dependence.NAME or (fills_cache and now is not None and now.size > 0))
+
+
+def _find_relevant(observed: Observations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:
+    listing = observed.listings[folder]
+    seen = set(listing.names.split(b"/")) - {b""}
+    changed = (name for name in seen ^ names if not is_bytecode(name))
+    if listing.use is ListingUse.WHOLE:
+        return changed
+    patterns = _patterns_in(folder, map(observed.lengthen, known.patterns))
+    if listing.use is ListingUse.PATTERN and patterns:
+        return (name for name in changed if any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns))
+    return (name for name in changed if name in seen)
+
+
+def _patterns_in(folder: bytes, patterns: Iterable[bytes]) -> list[bytes]:
+    """The parts of absolute patterns that select names in a folder."""
+    above = folder.rstrip(b"/").split(b"/")
+    split = (pattern.split(b"/") for pattern in patterns)
+    return [
+        parts[len(above)] for parts in split if len(parts) > len(above) and all(map(fnmatch.fnmatchcase, above, parts))
+    ]
