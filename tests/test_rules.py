@@ -95,9 +95,16 @@ FLOORS["meshwit.peer.sched"] = SHARED
 FLOORS["meshwit.peer.exec"] |= {"meshwit.pycall.pickling", "meshwit.pycall.worker"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
 FLOORS["meshwit.workspace"] = SHARED
-FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench", "meshwit.workspace"}
+FLOORS["meshwit.file_view"] = SHARED | {"meshwit.bench", "meshwit.workspace"}
+FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench", "meshwit.workspace", "meshwit.file_view"}
 for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader", "meshwit.peer.control"):
-    FLOORS[name] = FLOORS[name] | {"meshwit.programs", "meshwit.workspace"}
+    FLOORS[name] = FLOORS[name] | {"meshwit.programs", "meshwit.workspace", "meshwit.file_view"}
+for name in ("exec", "protocol", "worker"):
+    FLOORS[f"meshwit.peer.{name}"] |= {
+        "meshwit.file_view.support",
+        "meshwit.file_view.view_variables",
+        "meshwit.file_view.call_protocol",
+    }
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.updates.staging"}
 FLOORS["meshwit.environments"] = SHARED | {"meshwit.bench"}
 for name in ("peer", "peer.exec", "peer.leader", "peer.protocol", "peer.worker", "plugins", "pycall"):
@@ -125,12 +132,14 @@ SHELLS = {
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",
     "meshwit/peer/worker/step_environments.py",
+    "meshwit/peer/worker/step_views.py",
     "meshwit/peer/protocol/route.py",
     "meshwit/peer/protocol/large_outcome.py",
 }
 CORE_MODULES = (
     "meshwit/workspace/validation.py",
     "meshwit/workspace/repeats.py",
+    "meshwit/workspace/observations.py",
     "meshwit/peer/exec/pool_core.py",
     "meshwit/peer/exec/pool_deaths.py",
     "meshwit/peer/exec/pool_dispatch.py",
@@ -326,7 +335,11 @@ def is_system_specific(node: ast.AST) -> bool:
 def test_system_specific_code_is_in_one_package():
     """Use `meshwit.system.SYSTEM`, and add to its interface what is missing."""
     portable = [name for name in TREES if not any(inside(name, each) for each in MAY_TEST_THE_SYSTEM)]
-    wrong = [f"{name}:{node.lineno}" for name in portable for node in ast.walk(TREES[name]) if is_system_specific(node)]
+    for_mypy = 'assert sys.platform == "linux" or not TYPE_CHECKING'
+    found = ((name, node.lineno) for name in portable for node in ast.walk(TREES[name]) if is_system_specific(node))
+    wrong = [
+        f"{name}:{line}" for name, line in found if MODULES[name].read_text("utf-8").split("\n")[line - 1] != for_mypy
+    ]
     assert wrong == []
 
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import shutil
+import sys
 from collections.abc import Mapping, Sequence
 
 from meshwit.bench.capabilities import find_arch
 from meshwit.bench.program_requirements import PROGRAM, conditions, undecided, with_program_names
 from meshwit.bench.requirement_tree import Every, Has
 from meshwit.bench.requirements import parse_requirement
-from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, ViewTerms, explain_copying, is_wanted
+from meshwit.environments.descriptions import CallerPython
+from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, CallerView, ViewTerms, explain_copying, is_wanted
 from meshwit.peer.control.views import PeerView
 from meshwit.system import SYSTEM
 
@@ -44,6 +47,23 @@ def choose_terms(requires: str, members: Sequence[PeerView], program: str = "") 
     if is_required:
         raise ValueError(f"the job requires a file view, but {obstacle}")
     return None
+
+
+def offer_python(
+    requires: str, members: Sequence[PeerView], python: CallerPython, *, uses_gpu: bool
+) -> CallerView | None:
+    """The view for Python calls; None if they need another Python or other packages than the caller's."""
+    if (terms := choose_terms(requires, members)) is None:
+        return None
+    names = {condition.name.partition(".")[0] for condition in conditions(parse_requirement(requires))}
+    has_cpu_builds = (uses_gpu or "gpu" in names) and any(
+        glob.glob("*+cpu*.dist-info", root_dir=folder) for folder in python.folders
+    )
+    is_declared = python.declared.requirements or python.declared.requires_python
+    if (has_cpu_builds or is_declared or "python" in names) and not terms.is_required:
+        return None
+    user, group = SYSTEM.owner_ids()
+    return CallerView(terms, os.getcwdb(), python=sys.executable, user=user, group=group)
 
 
 def list_copying(requires: str, members: Sequence[PeerView], arch: str) -> dict[str, str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshwit.file_view.caller_files import CallerFiles
 from meshwit.file_view.queries import CommitChanges, ViewFaultError
 from meshwit.workspace.destination import Destination
-from meshwit.workspace.observations import Observation, Observations, ViewFaultKind
+from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import parents, shown
 from meshwit.workspace.snapshots import FOLDER_LOCK
 from meshwit.workspace.validation import Attempt, Discard
@@ -27,8 +27,8 @@ def commit_call(destination: Destination, query: CommitChanges, *, has_home: boo
             raise ViewFaultError(ViewFaultKind.CHANGED, outcome.detail)
 
 
-def _observe_now(query: CommitChanges) -> Observations:
-    observed, files = Observations(query.observations.folder), CallerFiles()
+def _observe_now(query: CommitChanges) -> TaskObservations:
+    observed, files = TaskObservations(query.observations.folder), CallerFiles()
     for path in {observed.lengthen(part) for changed in query.changes for part in (*parents(changed), changed)}:
         observed.paths[path] = Observation(files.status(path))
     return observed

@@ -1,4 +1,4 @@
-"""Performs the requests of the kernel on a `Layer`, with the caller's permissions, and notes what each depends on."""
+"""Performs the kernel's requests on a `WriteLayer`, with the caller's permissions, and notes what each depends on."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from meshwit.file_view.layer import Layer, refuse
+from meshwit.file_view.layer import WriteLayer, refuse
 from meshwit.file_view.nodes import ViewNode
 from meshwit.file_view.queries import BLOCK_BYTES, ViewFaultError, count_blocks, join_path
 from meshwit.system.mounting.fuse import (
@@ -68,7 +68,7 @@ class ViewFilesystem:
     """
 
     def __init__(
-        self, layer: Layer, disk: Path, reserved: tuple[bytes, ...], on_complete: Callable[[ViewNode | None], None]
+        self, layer: WriteLayer, disk: Path, reserved: tuple[bytes, ...], on_complete: Callable[[ViewNode | None], None]
     ) -> None:
         self.thread = 0
         self.entry_s: int | None = None
@@ -100,7 +100,8 @@ class ViewFilesystem:
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
-        if is_special and (stat.S_ISFIFO(node.mode) or parent.origin not in record.observed.listings):
+        is_probed = record.is_live or parent.origin in record.observed.listings or node.status is None
+        if is_special and (stat.S_ISFIFO(node.mode) or not is_probed):
             raise ViewFaultError(ViewFaultKind.UNSUPPORTED, f"used the special file {shown(path)}")
         return self._enter(parent, name, node)
 
@@ -380,6 +381,8 @@ class ViewFilesystem:
         is_tail = appends and offset >= node.size  # the kernel writes cached pages through any handle
         if not is_tail:
             self._layer.depend(node, Dependence.CONTENT)
+            if node.content and node.content.inherited:
+                self._layer.record.patched.add(node.origin)
         self._layer.write_to(node).write(self._layer.source, offset, data, appends=is_tail)
         node.size, node.modified_ns = max(node.size, offset + len(data)), time.time_ns()
 

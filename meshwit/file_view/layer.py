@@ -50,7 +50,7 @@ class LayerRules(NamedTuple):
     is_root: bool
 
 
-class Layer:
+class WriteLayer:
     """Methods raise as those of `FileSource`.
 
     Args:
@@ -135,6 +135,9 @@ class Layer:
             found = self.source.names(path) if folder.is_system else self.record.list_names(path, thread)
             names = dict(zip(found.split(), [kind << 12 for kind in found.types], strict=True))
             names |= {node.name: node.mode for node in self.held.values() if node.parent is folder}
+        if folder.status is _STAND_IN:
+            below = (*self._above_mounts, *self.rules.mount_points)
+            names = {os.path.basename(path): 0 for path in below if os.path.dirname(path) == folder.origin}
         for name, child in folder.children.items():
             if child is None:
                 names.pop(name, None)
@@ -252,6 +255,8 @@ class Layer:
         folder.modified_ns = time.time_ns()
 
     def _vacate(self, node: ViewNode) -> None:
+        if stat.S_ISSOCK(node.mode) and self.held.pop(node.origin, None) is node:
+            return
         if not (node.is_folder or stat.S_ISREG(node.mode) or stat.S_ISLNK(node.mode)):
             raise ViewFaultError(ViewFaultKind.SPECIAL, f"removed the special file {shown(node.origin)}")
         self.vacated.add(node.origin)
@@ -291,10 +296,11 @@ class Layer:
             yield path, node
             waiting += [(join_path(path, name), child) for name, child in node.children.items() if child]
 
-    def reset(self) -> list[ViewNode]:
+    def reset(self, *, has_processes: bool) -> list[ViewNode]:
         """Show the caller's files again, with the changes taken as applied. Returns the files that are replaced.
 
-        Folders keep their inodes, since processes may be in them, and so do files that are still being written.
+        Folders keep their inodes, since processes may be in them. So do the sockets of those, and the files that they
+        are still writing.
         """
         walked, replaced = list(self.walk()), []
         self.held = {}
@@ -304,9 +310,10 @@ class Layer:
                 node.origin, node.children = path, {}
                 node.status = node.status or FileStatus(node.mode, disk=node.disk, rights=IS_OWN | 7)
                 self._unchanged[path] = node
-            elif node.writers and node.content:
+            elif has_processes and (node.writers or stat.S_ISSOCK(node.mode)):
                 node.origin, node.status, self.held[path] = path, None, node
-                node.content.note_applied()
+                if node.content:
+                    node.content.note_applied()
             else:
                 replaced.append(node)
         for node in self._written.difference(self.held.values()):
@@ -314,7 +321,8 @@ class Layer:
             node.content.discard(is_open=node.handles > 0)
         for folder in self.changed_folders:
             folder.children = {}
-        self._written, self.changed_folders, self.vacated = set(self.held.values()), {}, set()
+        self._written = {node for node in self.held.values() if node.content}
+        self.changed_folders, self.vacated = {}, set()
         return replaced
 
     def refresh_system(self) -> list[tuple[ViewNode, bytes]]:

@@ -1,4 +1,4 @@
-"""Turns a `Layer` into the changes that the caller's device applies."""
+"""Turns a `WriteLayer` into the changes that the caller's device applies."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.file_view.layer import Layer
+from meshwit.file_view.layer import WriteLayer
 from meshwit.file_view.nodes import PrivateContent, ViewNode
 from meshwit.file_view.queries import ViewFaultError
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, ContentPacker, Entries, EntryKind, PathEntry
@@ -21,7 +21,7 @@ _CLOCK_LAG_NS: Final = 20 * 10**6
 _CHUNK_BYTES: Final = 1 << 20
 
 
-def collect_changes(layer: Layer, packer: ContentPacker, unfinished: Container[ViewNode] = ()) -> Entries:
+def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Container[ViewNode] = ()) -> Entries:
     """The changes, but for the files that are `unfinished`. Raises ViewFaultError and OSError."""
     record = layer.record
     changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
@@ -38,7 +38,7 @@ def collect_changes(layer: Layer, packer: ContentPacker, unfinished: Container[V
     }
 
 
-def _describe(layer: Layer, packer: ContentPacker, path: bytes, node: ViewNode) -> PathEntry | None:
+def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewNode) -> PathEntry | None:
     if stat.S_ISSOCK(node.mode):  # of no use once its process has ended
         return None
     if stat.S_ISLNK(node.mode):
@@ -81,7 +81,7 @@ def _describe_attributes(node: ViewNode, began_ns: int) -> PathEntry:
     return PathEntry(kind, content, node.mode & 0o777, modified_ns=node.modified_ns or 1)
 
 
-def _pack_tail(layer: Layer, packer: ContentPacker, content: PrivateContent, start: int, stop: int) -> Content:
+def _pack_tail(layer: WriteLayer, packer: ContentPacker, content: PrivateContent, start: int, stop: int) -> Content:
     if stop - start <= _CHUNK_BYTES:
         return packer.data(content.read(layer.source, start, stop - start))
     tail = content.file.with_suffix(".tail")

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from meshwit.file_view.caller_files import FileSource
 from meshwit.file_view.filesystem import ViewFilesystem
-from meshwit.file_view.layer import Layer, LayerRules
+from meshwit.file_view.layer import LayerRules, WriteLayer
 from meshwit.file_view.layer_changes import collect_changes
 from meshwit.file_view.nodes import ViewNode
 from meshwit.file_view.queries import FileBlocks, ViewFaultError, join_path
@@ -26,7 +26,7 @@ from meshwit.system.mounting.launching import LauncherLink
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.leftovers import WrittenNames, make_private_folder
-from meshwit.workspace.observations import Dependence, Observations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import Dependence, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import remove_tree, shown
 
 SYSTEM_CURRENT_S: Final = 30.0
@@ -54,11 +54,17 @@ class ViewShape(NamedTuple):
 
 
 class TaskOutcome(NamedTuple):
-    """What one task has done in a view. `read_blocks` is for prefetching."""
+    """What one task has done in a view.
+
+    Attributes:
+        read_blocks: for prefetching.
+        patched: the caller's files into which it has written, other than by replacing or appending.
+    """
 
     changes: Entries
-    observations: Observations
+    observations: TaskObservations
     read_blocks: list[FileBlocks]
+    patched: list[bytes]
 
 
 def find_exempt(folder: bytes) -> bytes:
@@ -118,7 +124,9 @@ class MountedView:
             exempt=shape.exempt,
             is_root=shape.user == 0,
         )
-        self._layer = Layer(self._source, self._start_record(folder), rules, self.private / "contents", self._note_name)
+        self._layer = WriteLayer(
+            self._source, self._start_record(folder), rules, self.private / "contents", self._note_name
+        )
         reserved = (join_path(os.fsencode(own.resolve()), b"") for own in (undo_folder(), SYSTEM.cache_folder()))
         self._files = ViewFilesystem(self._layer, self.private, tuple(reserved), self._note_completion)
         device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
@@ -216,7 +224,7 @@ class MountedView:
                 if node.status and node.read_blocks
             ]
             self._files.opened = {}
-            replaced, names = set(self._layer.reset()), self._files.cached_names
+            replaced, names = set(self._layer.reset(has_processes=has_processes)), self._files.cached_names
             self._files.cached_names = {}
             self._names.clear()
             self._layer.record = self._start_record(record.observed.folder)
@@ -225,7 +233,7 @@ class MountedView:
             else:
                 self._importers.clear()
         self._expire(names, replaced, record.observed.folder)
-        return TaskOutcome(changes, record.observed, blocks)
+        return TaskOutcome(changes, record.observed, blocks, list(record.patched))
 
     def _await_releases(self) -> list[ViewNode]:
         until = time.monotonic() + RELEASE_S
@@ -273,7 +281,7 @@ class MountedView:
         if self._is_live and self._publish is not None:
             unfinished = {node for node, is_written in self._files.list_open() if is_written and node is not closed}
             self._publish(lambda packer: collect_changes(self._layer, packer, unfinished))
-            self._layer.reset()
+            self._layer.reset(has_processes=True)
 
     def _note_error(self, error: Exception) -> None:
         if not isinstance(error, ViewFaultError):

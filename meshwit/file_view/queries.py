@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.workspace.entries import Entries
-from meshwit.workspace.observations import FileStatus, Observations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
 
 BLOCK_BYTES: Final = 128 * 1024
 """The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
@@ -112,7 +112,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     """
 
     changes: Entries
-    observations: Observations
+    observations: TaskObservations
     process: int
     has_raised: bool = False
     coordinated: list[bytes] = []

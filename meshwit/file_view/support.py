@@ -37,6 +37,23 @@ class ViewTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     is_required: bool = False
 
 
+class CallerView(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Offers the files and software of a stream's caller to its owner's devices.
+
+    Attributes:
+        folder: its working directory, free of symbolic links.
+        has_copies: the items also name the blobs of a copy, which a device with a view need not fetch.
+        python, user, group: its interpreter and ids, if the tasks are Python calls.
+    """
+
+    terms: ViewTerms
+    folder: bytes
+    has_copies: bool = False
+    python: str = ""
+    user: int = 0
+    group: int = 0
+
+
 class ViewAccess(msgspec.Struct, frozen=True, array_like=True):
     """How the processes of one step reach their peer, and where it stores blocks."""
 

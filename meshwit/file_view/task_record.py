@@ -1,4 +1,4 @@
-"""Collects the `Observations` of the running task, and keeps what it has seen the same."""
+"""Collects the `TaskObservations` of the running task, and keeps what it has seen the same."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from meshwit.workspace.observations import (
     FileStatus,
     ListingUse,
     Observation,
-    Observations,
     ObservedListing,
+    TaskObservations,
     ViewFault,
 )
 from meshwit.workspace.paths import is_bytecode
@@ -42,6 +42,7 @@ class TaskRecord:
 
     Attributes:
         began_ns: by this device's clock.
+        patched: see `TaskOutcome`.
     """
 
     def __init__(
@@ -53,8 +54,9 @@ class TaskRecord:
         *,
         is_live: bool = False,
     ) -> None:
-        self.observed, self.is_live, self.began_ns = Observations(folder), is_live, time.time_ns()
+        self.observed, self.is_live, self.began_ns = TaskObservations(folder), is_live, time.time_ns()
         self._source, self._importers, self._on_use = source, importers, on_use
+        self.patched: set[bytes] = set()
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
 

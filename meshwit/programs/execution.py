@@ -21,7 +21,6 @@ from meshwit.lazy import lazy_module
 from meshwit.programs.home_copy import HomeCopy
 from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
-from meshwit.programs.program_run import ProgramRun, read_errors
 from meshwit.programs.run_host import (
     RunHost,
     adapt_variables,
@@ -29,6 +28,7 @@ from meshwit.programs.run_host import (
     check_variables,
     rebase_variables,
 )
+from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.workspace.copies import KeptWorkspace, Workspace
 from meshwit.workspace.entries import ContentPacker, open_content
@@ -70,7 +70,7 @@ class _Execution:
         proof, _, folder = (host.variables.get(HOME_VARIABLE, "") if host.is_home else "").partition(":")
         folder = os.fsdecode(request.folder or bytes.fromhex(folder))
         self._home = Path(folder) if folder else None
-        self._program = ProgramRun(request, host, self._environment, proof, missing_locales, logs=log)
+        self._program = RunningProgram(request, host, self._environment, proof, missing_locales, logs=log)
         self._denied = b""
 
     def perform(self) -> RunReply:

@@ -14,7 +14,7 @@ import msgspec
 from meshwit.blob import Blob, BlobSource
 from meshwit.file_view.support import ViewTerms
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
-from meshwit.workspace.observations import Observations
+from meshwit.workspace.observations import TaskObservations
 
 T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
@@ -116,7 +116,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     proof: str = ""
     why_in_place: str = ""
     missing_locales: list[str] = []
-    observations: Observations | None = None
+    observations: TaskObservations | None = None
     why_no_view: str = ""
 
     @property

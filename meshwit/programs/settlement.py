@@ -25,7 +25,7 @@ from meshwit.workspace.entries import (
     read_end,
 )
 from meshwit.workspace.folder_listing import Audience
-from meshwit.workspace.observations import KnownUses, Observations
+from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.paths import below, parents, shown, status_of
 from meshwit.workspace.repeats import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.validation import (
@@ -122,7 +122,7 @@ class Settlement:
             reply,
             changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
             findings=CopyFindings(),
-            observations=reply.observations and Observations(),
+            observations=reply.observations and TaskObservations(),
         )
         needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
         outcome: AppliedAttempt | Discard
@@ -170,7 +170,7 @@ class Settlement:
             return Discard(DiscardReason.NO_VIEW, f"updated {shown(updated[0])}, while other runs work in place")
         return None
 
-    def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: Observations) -> Attempt:
+    def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: TaskObservations) -> Attempt:
         is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy
         is_served = run.audience is Audience.OWNER or reply.proof == derive_view_proof(self._folder.secret)
         observed.folder = self._real_folder

@@ -24,13 +24,13 @@ from meshwit.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.file_view.support import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.programs.messages import RunReply
 from meshwit.programs.missing_programs import find_reported
-from meshwit.programs.program_run import ProgramRun, read_errors
 from meshwit.programs.run_host import RunHost, adopt_all_variables
+from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import list_device_paths
 from meshwit.system.mounting.launching import LauncherLink, describe_obstacle
 from meshwit.workspace.entries import Content
-from meshwit.workspace.observations import Observations, ViewFault, ViewFaultKind
+from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -69,7 +69,7 @@ class _KeptView:
             self._link = PeerLink(access)
         return self._link
 
-    def run(self, program: ProgramRun, home: Path | None) -> RunReply:
+    def run(self, program: RunningProgram, home: Path | None) -> RunReply:
         request, host = program.request, program.host
         with self._lock:
             try:
@@ -87,7 +87,7 @@ class _KeptView:
             finally:
                 self._used_at = time.monotonic()
 
-    def _open_job(self, program: ProgramRun, home: Path | None, link: PeerLink | None) -> _Job:
+    def _open_job(self, program: RunningProgram, home: Path | None, link: PeerLink | None) -> _Job:
         key = program.request.job, program.request.local_paths, home
         if self._job is None or self._job.key != key:
             if home is not None:
@@ -118,7 +118,7 @@ class _KeptView:
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
 
-    def _run(self, program: ProgramRun, view: MountedView, job: _Job, link: PeerLink | None) -> RunReply:
+    def _run(self, program: RunningProgram, view: MountedView, job: _Job, link: PeerLink | None) -> RunReply:
         def end_at_fault(kill: Callable[[], None]) -> None:
             view.on_fault = lambda: threading.Thread(target=kill).start()  # killing takes requests
 
@@ -132,14 +132,14 @@ class _KeptView:
             except OSError as reason:
                 view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
             view.on_fault = lambda: None
-            changes, observed, read_blocks = view.finish(program.packer, has_processes=False)
+            changes, observed, read_blocks, _ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
         if observed.fault and observed.fault.kind is ViewFaultKind.SERVING:
             self._discard()
         return msgspec.structs.replace(reply, changes=changes, observations=observed)
 
-    def _find_fault(self, program: ProgramRun, reply: RunReply, view: MountedView) -> ViewFault | None:
+    def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView) -> ViewFault | None:
         if not view.is_served:
             return ViewFault(ViewFaultKind.SERVING, "lost its view")
         if not isinstance(self._source, RemoteFiles):
@@ -166,7 +166,7 @@ class _KeptView:
 _kept: Final = _KeptView()
 
 
-def run_in_view(program: ProgramRun, home: Path | None) -> RunReply:
+def run_in_view(program: RunningProgram, home: Path | None) -> RunReply:
     """Run a request that offers a view. `home` is the caller's folder if this is its device. Raises NoViewError."""
     request, host = program.request, program.host
     if home is None and not (host.view_access and request.view and request.view.arch == find_arch()):
@@ -176,7 +176,7 @@ def run_in_view(program: ProgramRun, home: Path | None) -> RunReply:
             fetch_skipped(host, [request.stdin])
         return _kept.run(program, home)
     except ViewFaultError as error:
-        return RunReply(device=host.name, proof=program.proof, observations=Observations(fault=error.fault))
+        return RunReply(device=host.name, proof=program.proof, observations=TaskObservations(fault=error.fault))
 
 
 def fetch_skipped(host: RunHost, contents: Iterable[Blob | Content]) -> None:
@@ -195,7 +195,7 @@ def find_shell(search_path: str | None) -> bytes:
     return os.fsencode(os.path.abspath(next(filter(None, found), "/bin/sh")))
 
 
-def _adapt(program: ProgramRun, job: _Job) -> ProgramRun:
+def _adapt(program: RunningProgram, job: _Job) -> RunningProgram:
     """The run with the caller's shell and variables. A job that it starts uses copies."""
     caller = job.caller
     if caller.device == _HOME:

@@ -107,7 +107,7 @@ class ViewFault(msgspec.Struct, frozen=True, array_like=True):
     path: bytes = b""
 
 
-class Observations(msgspec.Struct, omit_defaults=True):
+class TaskObservations(msgspec.Struct, omit_defaults=True):
     """All that one attempt has seen, except the system's own folders.
 
     Attributes:
@@ -167,7 +167,7 @@ class CurrentFiles(NamedTuple):
 
 
 def find_outdated(
-    observed: Observations, changes: Mapping[bytes, PathEntry], known: KnownUses, now: CurrentFiles
+    observed: TaskObservations, changes: Mapping[bytes, PathEntry], known: KnownUses, now: CurrentFiles
 ) -> list[bytes]:
     """The paths on which an attempt depends and that have changed since, in the form that changes have."""
     outdated = []
@@ -210,7 +210,7 @@ def _is_harmless(
     return is_file and (seen.dependence is Dependence.NAME or (fills_cache and now is not None and now.size > 0))
 
 
-def _find_relevant(observed: Observations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:
+def _find_relevant(observed: TaskObservations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:
     listing = observed.listings[folder]
     seen = set(listing.names.split(b"/")) - {b""}
     changed = (name for name in seen ^ names if not is_bytecode(name))

@@ -17,7 +17,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
-from meshwit.workspace.observations import KnownUses, Observations, ViewFaultKind
+from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import is_bytecode, link_destination, parents, shown
 
 
@@ -109,11 +109,11 @@ class Attempt(NamedTuple):
     overwritten: Container[bytes] = ()
     earlier: Mapping[bytes, Content | None] = {}
     replaceable: Container[bytes] = ()
-    observations: Observations | None = None
+    observations: TaskObservations | None = None
     known: KnownUses = KnownUses()
 
     @classmethod
-    def in_view(cls, changes: Entries, observed: Observations) -> Attempt:
+    def in_view(cls, changes: Entries, observed: TaskObservations) -> Attempt:
         """An attempt that counts if nothing is outdated. It is then known what it overwrote or appended to."""
         read = [path for path in changes if observed.was_read(path)]
         unread = changes.keys() - read

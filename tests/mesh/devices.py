@@ -46,6 +46,8 @@ class Device:
         self.variables: dict[str, str] = {}
         self.hidden: Path | None = None
         """A folder of the machine that its peer does not see."""
+        self.prefix: list[str] = []
+        """A command through which all its programs start."""
         self.peer: subprocess.Popen[Any] | None = None
         self._keyboard: int | None = None
         self._screen: threading.Thread | None = None
@@ -76,7 +78,7 @@ class Device:
 
     def up(self, *options: str, typed: bool = False) -> None:
         """Starts its peer; with `typed` there is somebody who can type."""
-        arguments = [self.python, "-m", "meshwit", "up", "--name", self.name, *options]
+        arguments = [*self.prefix, self.python, "-m", "meshwit", "up", "--name", self.name, *options]
         if self.hidden is not None:
             script = 'mount -t tmpfs none "$0" && exec "$@"'
             arguments = ["unshare", "--mount", "sh", "-c", script, str(self.hidden), *arguments]
@@ -101,6 +103,10 @@ class Device:
                 log.write(piece)
                 log.flush()
 
+    def popen(self, arguments: list[str], **options: Any) -> subprocess.Popen[Any]:
+        """Start any program on this device."""
+        return self.host.popen([*self.prefix, *arguments], **options)
+
     def type(self, line: str) -> None:
         """Somebody types a line at its `meshwit up`."""
         assert self._keyboard is not None
@@ -109,7 +115,7 @@ class Device:
     def run(self, *arguments: str, patience_s: float = 60.0) -> subprocess.CompletedProcess[str]:
         """One command of the command line on this device."""
         process = self.host.popen(
-            [self.python, "-m", "meshwit", *arguments], env=self.environment, stdin=subprocess.DEVNULL,
+            [*self.prefix, self.python, "-m", "meshwit", *arguments], env=self.environment, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         )  # fmt: skip
         out, err = process.communicate(timeout=patience_s)

@@ -62,7 +62,7 @@ class Shell:
         environment = self.device.environment if self.device else os.environ | alone
         environment |= {"PATH": PATH, "LC_ALL": "C"}
         arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
-        popen = self.device.host.popen if self.device else subprocess.Popen
+        popen = self.device.popen if self.device else subprocess.Popen
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return popen(arguments, cwd=self.folder, env=environment, errors="surrogateescape", **pipes)
 

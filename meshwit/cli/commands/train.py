@@ -30,6 +30,9 @@ def train(
     include: Annotated[
         list[str] | None, Option("--with", metavar="PATH", help="Also send this file or folder.")
     ] = None,
+    local: Annotated[
+        list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
+    ] = None,
     restarts: Annotated[int, Option(min=0, metavar="N", help="Restart at most N times after lost devices.")] = 10,
 ) -> None:
     """Run a script that is written for torchrun on your devices.
@@ -41,7 +44,7 @@ def train(
         with errors_reported(False):
             group.train(
                 script, *(arguments or ()), processes=processes, min_processes=min_processes, cores=cores, gpu=gpu,
-                requires=requires, include=include or (), restarts=restarts, report=say,
+                requires=requires, include=include or (), local=local or (), restarts=restarts, report=say,
             )  # fmt: skip
     except group.TrainingError as error:
         raise CommandError(str(error), code=ExitCode.FAILED) from None

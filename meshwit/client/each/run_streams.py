@@ -29,7 +29,7 @@ from meshwit.client.view_offer import choose_terms, list_copying
 from meshwit.client.working_alone import in_task
 from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
-from meshwit.file_view.support import OBSTACLE, require_view
+from meshwit.file_view.support import OBSTACLE, CallerView, require_view
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
@@ -37,7 +37,7 @@ from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
-from meshwit.peer.protocol.calling_program import CallerView, CallingProgram
+from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.programs.caller_folder import CallerFolder
 from meshwit.programs.messages import HOME_VARIABLE, Packed
 from meshwit.workspace.folder_listing import Audience

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import sys
 import tempfile
 import threading
@@ -30,6 +31,7 @@ from meshwit.client.working_alone import in_task, warn_unusable_members, warn_wo
 from meshwit.codec import CodecError
 from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import DeclaredNeeds
+from meshwit.lazy import lazy_module
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.job_messages import OpenStream
@@ -69,6 +71,7 @@ NO_FUNCTION: Final = (
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
+_view_offer = lazy_module("meshwit.client.view_offer")
 _log = logging.getLogger("meshwit")
 Call = tuple[tuple[Any, ...], dict[str, Any]]
 """Positional and keyword arguments."""
@@ -157,6 +160,8 @@ class CallStreams:
         """True to share worker processes with the program's other executors that set this."""
         self.declared: DeclaredNeeds | None = None
         """The needs of a script that the calls start, which replace those of this program."""
+        self.local_paths: tuple[bytes, ...] = ()
+        """These are each device's own."""
         self._lock = threading.Lock()
         self._streams: dict[tuple[CallForm, StreamNeeds], tuple[CallerSnapshot, Stream]] = {}
         """Each stream with the caller snapshot it was opened for."""
@@ -413,14 +418,18 @@ class CallStreams:
         if calling and form.activity == PICKLED.activity and not form.is_internal and (self._peer or self.declared):
             sends_bytecode = form.needs == SAME_PYTHON or self._initializer is not None
             python = describe_caller(own_module_names(), self.declared, sends_bytecode=sends_bytecode)
-            calling = msgspec.structs.replace(calling, python=python)
+            members, uses_gpu = self._peer.peers() if self._peer else [], bool(needs.resources.gpu_count)
+            view = _view_offer.offer_python(needs.requires, members, python, uses_gpu=uses_gpu) if members else None
+            calling = msgspec.structs.replace(calling, python=python, view=view, local_paths=self.local_paths)
         if self._peer is None:
             return session.stream(
                 form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,
                 calling=calling, **needs.resources.keywords(),
             )  # fmt: skip
         taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
-        requires = " and ".join(f"({each})" for each in (needs.requires, form.needs, taken.requirement) if each)
+        has_data = self.local_paths and ("mine" if all(map(os.path.exists, self.local_paths)) else "mine and not home")
+        parts = needs.requires, form.needs, taken.requirement, has_data
+        requires = " and ".join(f"({part})" for part in parts if part)
         asked = OpenStream(
             activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
             cores=taken.cores, memory_bytes=taken.memory_bytes, resources=taken,

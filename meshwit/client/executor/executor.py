@@ -37,6 +37,7 @@ from meshwit.client.executor.map_runs import CHUNK as CHUNK
 from meshwit.client.executor.map_runs import CHUNK_MAX as CHUNK_MAX
 from meshwit.client.executor.map_runs import MapRun
 from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.file_view.support import resolve_local_paths
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.pycall.routing import import_name as import_name
 from meshwit.pycall.worker.grouped_calls import FlatCalls
@@ -62,6 +63,7 @@ class Executor(FuturesExecutor):
         max_tasks_per_child: calls after which a process is replaced.
         mp_context, thread_name_prefix: accepted for compatibility and ignored.
         here: use an in-process peer even if one runs on this device.
+        local: files and folders that are each device's own. Only your devices that have them run calls.
         requires, retries, cores, memory, gpus, gpu_memory, resources: see `options`.
 
     Raises:
@@ -87,6 +89,7 @@ class Executor(FuturesExecutor):
         gpus: int = 0,
         gpu_memory: int | str = 0,
         resources: NamedResources = (),
+        local: Iterable[str | os.PathLike[str]] = (),
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
@@ -98,6 +101,7 @@ class Executor(FuturesExecutor):
         self._streams = CallStreams(
             here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
         )
+        self._streams.local_paths = resolve_local_paths(local)
         self._needs = _checked(
             StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
         )

@@ -64,6 +64,7 @@ def train(
     gpu: bool = False,
     requires: str = "",
     include: Iterable[str | Path] = (),
+    local: Iterable[str | Path] = (),
     restarts: int = 10,
     report: Callable[[str], None] = log_warning,
 ) -> list[str]:
@@ -74,7 +75,8 @@ def train(
         min_processes: the smallest group that continues after a device is lost.
         cores: per process; by default the processes of a device share all its slots.
         gpu: each process takes a GPU.
-        include: further files and folders to send.
+        include: further files and folders to send to devices that use copies.
+        local: files and folders that are each device's own.
         restarts: how often the group may restart.
         report: receives messages about the group.
 
@@ -86,13 +88,14 @@ def train(
     if min(processes, cores, restarts, min_processes - 1) < 0:
         raise ValueError("processes, cores and restarts cannot be negative, and min_processes is at least 1")
     source = TrainingScript(Path(script), list(map(str, arguments)), list(map(str, include)))
+    local = list(local)
     wanted, lost = _Wanted(processes, requires, cores, gpu), set[str]()
     for restart in range(restarts + 1):
         with contextlib.ExitStack() as stack:
             logs = Path(
                 stack.enter_context(tempfile.TemporaryDirectory("", ".meshwit-train-", ".", ignore_cleanup_errors=True))
             )
-            executor = stack.enter_context(Executor())
+            executor = stack.enter_context(Executor(local=local))
             executor._streams.declared = source.needs
             attempt = _Attempt(executor, source, wanted, report)
             try:
@@ -146,14 +149,13 @@ class _Attempt:
         """Run the group; returns the devices that were lost. Raises TrainingError."""
         shares = ", ".join(f"{each.processes} on {each.device.name}" for each in members)
         self._report(f"{'restarting' if restart else 'starting'} the processes: {shares}")
-        files, left_out = (
-            self._script.files(is_restart=restart > 0) if any(not member.device.me for member in members) else ([], [])
-        )
+        copying = [member.device.name for member in members if not (member.device.me or member.endpoint.has_view)]
+        files, left_out = self._script.files(is_restart=restart > 0) if copying else ([], [])
         if left_out:
             names = ", ".join(left_out[:SHOWN_MAX]) + f" and {len(left_out) - SHOWN_MAX} more" * bool(
                 left_out[SHOWN_MAX:]
             )
-            self._report(f"other devices do not get {names}: send what the script needs with --with")
+            self._report(f"{', '.join(copying)} will not get {names}: send what the script needs with --with")
         outputs = [_Output(logs / str(place)) for place in range(len(members))]
         calls = {
             each.device.name: self._start(members, at, files, outputs[at].file, restart)

@@ -24,6 +24,7 @@ from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
+from meshwit.file_view.call_protocol import ViewedPython
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.frames import FrameError
@@ -79,6 +80,7 @@ class WorkerPool:
         segments_bytes_max: int | None = None,
         pipe_threads: bool | None = None,
         venv: Path | None = None,
+        viewed: ViewedPython | None = None,
     ) -> None:
         """Create a pool; no process starts yet.
 
@@ -95,6 +97,7 @@ class WorkerPool:
             segments_bytes_max: memory for large buffers in transit, per direction.
             pipe_threads: use threads for the pipes, as on systems whose loop cannot watch them.
             venv: a built environment for the processes, instead of this one.
+            viewed: a caller's Python for the processes, instead of this one.
         """
         self.size: Final = usable_cores() if size is None else size
         self._core = PoolCore(self.size, idle_s=idle_s)
@@ -104,7 +107,7 @@ class WorkerPool:
         self._segments_bytes_max = segments_bytes_max or int(usable * SEGMENT_SHARE)
         self._root = directory or memory_root()
         self._config: dict[str, Any] = {"loader": loader, "codec": codec_factory, "codec_setup": codec_setup}
-        self._venv = venv
+        self._venv, self._viewed = venv, viewed
         self._crew = WorkerSupervisor(self.size, self._frame, self._exited, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)
         self._effects: deque[do.Effect] = deque()
@@ -132,8 +135,8 @@ class WorkerPool:
             "segments_bytes_max": self._segments_bytes_max // self.size,
             "segments_count_max": max(4, count_max // self.size),
         }
-        if self._venv is not None:
-            config.update(venv=self._venv, path=[], python_path=None)
+        if self._venv is not None or self._viewed is not None:
+            config.update(venv=self._venv, viewed=self._viewed, path=[], python_path=None)
         self._crew.open(self._directory, config)
 
     async def __aexit__(

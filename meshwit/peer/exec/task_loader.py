@@ -46,6 +46,7 @@ from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.program_settings import ProgramSettings
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpacked
+from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
@@ -89,6 +90,7 @@ class WorkerEnvironment(Codec):
         self._umask = SYSTEM.umask()
         self._caller_environment = CallerEnvironment()
         self.foreign_files: ForeignFiles | None = None
+        ViewedCalls.connect(self._scratch)
 
     def use_gpus(self, gpus: list[str]) -> None:
         """Restrict this process and its children to these GPUs, whatever its caller's environment says."""
@@ -145,6 +147,7 @@ class WorkerEnvironment(Codec):
                 self.foreign_files = ForeignFiles(workspace.folder, needed, self._scratch / MODULES, files)
                 threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
             self.foreign_files.outside.adopt(calling)
+            self.foreign_files.allow(calling.get("local_paths", ()))
         if path != self._path:
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
             self._path = path
@@ -325,6 +328,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         _workshop.use_gpus(program["gpus"])
     calling = program.get("calling")
     access = folder_mirror.FolderAccess(*program["folder_access"]) if calling and program.get("folder_access") else None
+    if ViewedCalls.current is not None:
+        ViewedCalls.current.begin(*program["view_step"])
     if calling is not None:
         _workshop.adopt_caller(calling, program.get("cores", 0), access)
     _workshop.load(program["controllers"])
@@ -362,6 +367,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         function = _workshop.import_effects.before(function)
     if _workshop.foreign_files is not None and calling is not None:
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
+    if ViewedCalls.current is not None:
+        function = ViewedCalls.current.checked(function, *program["view_step"])
     function = THREADS.limited(function, program.get("cores", 0))
     if calling is None:
         return _workshop.with_environment(CallerEnvironment(**program.get("surroundings", {})), function)

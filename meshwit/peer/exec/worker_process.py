@@ -83,8 +83,15 @@ class WorkerProcess:
             self.page = ProgressPage(self._page_path, create=True)
             ours.callback(self._clean)
             with capture_path.open("xb") as capture:
-                venv = config.pop("venv", None)
-                started = process_start.start(capture, venv=venv) if venv else process_start.take(capture)
+                venv, viewed = config.pop("venv", None), config.pop("viewed", None)
+                if viewed is not None:  # its variables may be secret, so they are no argument
+                    file = directory / f"{self.name}.view"
+                    file.write_bytes(
+                        msgspec.msgpack.encode(msgspec.structs.replace(viewed, pool_folder=str(directory)))
+                    )
+                    started = process_start.start(capture, "meshwit.file_view.call_server", [str(file)])
+                else:
+                    started = process_start.start(capture, venv=venv) if venv else process_start.take(capture)
             ours.pop_all()
         return started
 

@@ -41,6 +41,7 @@ from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.served_folder import stored_contents
 from meshwit.programs.view_runs import find_shell
+from meshwit.system import SYSTEM
 from meshwit.workspace.destination import Destination
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
@@ -61,8 +62,8 @@ class _ServedJob:
         secret = self._variables.get(HOME_VARIABLE, "").partition(":")[0]
         return CallerProfile(
             device=self._me,
-            user=os.geteuid(),
-            group=os.getegid(),
+            user=SYSTEM.owner_ids()[0],
+            group=SYSTEM.owner_ids()[1],
             folder=self.folder,
             shell=find_shell(self._variables.get("PATH")),
             variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(self._variables).items()},

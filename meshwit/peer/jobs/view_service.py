@@ -45,6 +45,7 @@ RUN_BLOCKS_MAX: Final = 4
 AHEAD_BLOCKS_MAX: Final = 16
 """Prefetched blocks in transit for one step. A block that a task waits for queues behind them."""
 QUEUED_FILES_MAX: Final = 20_000
+TENANTS_MAX: Final = 256
 _SECRET_BYTES: Final = 32
 _queries: Final = msgspec.msgpack.Decoder(ViewQuery)
 _answers: Final = msgspec.msgpack.Decoder(ViewAnswer)
@@ -52,10 +53,11 @@ _answers: Final = msgspec.msgpack.Decoder(ViewAnswer)
 
 @dataclass(slots=True)
 class _Step:
-    """The prefetching for one hosted step."""
+    """One hosted step, or all those of one Python caller, whose processes outlast them."""
 
-    number: int
+    numbers: list[int]
     leader: PeerId
+    tenant: str
     queue: deque[Iterator[FileBlocks]] = field(default_factory=deque)
     in_transit: int = 0
     is_home_idle: bool = False
@@ -91,13 +93,20 @@ class ViewService:
         for task in self._tasks:
             task.cancel()
 
-    def access_for(self, step: int, leader: PeerId) -> ViewAccess:
+    def access_for(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess:
         """For the processes of a hosted step. Raises OSError."""
         if self._listener is None:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
-        self._steps = {secret: other for secret, other in self._steps.items() if self._worker.host.hosted(other.number)}
-        self._steps[secret := secrets.token_bytes(_SECRET_BYTES)] = _Step(step, leader)
+        for age, (secret, known) in enumerate(reversed(list(self._steps.items()))):
+            known.numbers = [number for number in known.numbers if self._worker.host.hosted(number)]
+            if not known.numbers and (not known.tenant or age >= TENANTS_MAX):
+                del self._steps[secret]
+        found = (
+            key for key, known in self._steps.items() if tenant and (known.leader, known.tenant) == (leader, tenant)
+        )
+        secret = next(found, None) or secrets.token_bytes(_SECRET_BYTES)
+        self._steps.setdefault(secret, _Step([], leader, tenant)).numbers.append(step)
         return ViewAccess(self._listener.getsockname()[1], secret, str(self._cache.folder))
 
     def received(self, peer: PeerId, message: ViewRequest | ViewResponse, buffers: Sequence[Buffer]) -> None:
@@ -157,10 +166,13 @@ class ViewService:
         return await self._ask(step, query)
 
     async def _ask(self, step: _Step, query: ViewQuery) -> ViewAnswer:
-        if (hosted := self._worker.host.hosted(step.number)) is None or hosted.leader != step.leader:
+        numbers, item, is_commit = step.numbers, None, isinstance(query, CommitChanges)
+        if isinstance(query, CommitChanges):
+            item, number = self._worker.pools.item_of(query.process), self._worker.pools.step_of(query.process)
+            numbers = [known for known in numbers if known == number]
+        hosted = next(filter(None, map(self._worker.host.hosted, reversed(numbers))), None)
+        if hosted is None or hosted.leader != step.leader:
             return _fail("outlived its job")
-        is_commit = isinstance(query, CommitChanges)
-        item = self._worker.pools.item_of(query.process) if isinstance(query, CommitChanges) else None
         key, asked_at = (step.leader, next(self._serials)), self._loop.time()
         waiting = self._pending[key] = self._loop.create_future()
         try:

@@ -48,6 +48,7 @@ class PrepareStep(msgspec.Struct, frozen=True):
     adopted: list[tuple[int, int]] = []
     programs: str = ""
     plain_results: bool = False
+    has_view: bool = False
 
     @property
     def activities(self) -> list[str]:

@@ -251,7 +251,7 @@ class LeaderService:
         leader = StreamLeader(
             task, self._registry.offer, settings, workers=self.workers.values(), numbers=self._numbers,
             peer=self.name, owners=self.owners, for_program=calling is not None,
-            python=calling.python if calling else None,
+            python=calling.python if calling else None, view=calling.view if calling else None,
             estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
         )  # fmt: skip
         running = RunningJob(

@@ -19,6 +19,7 @@ import msgspec
 from meshwit import events
 from meshwit.bench.allowed_functions import PICKLE, PLAIN, SANDBOX, with_any_function
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, CallerPython
+from meshwit.file_view.support import CallerView, explain_copying
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
@@ -72,6 +73,7 @@ class StreamLeader(Leader):
             in the caller, so other users' devices get such calls only if this one accepts pickles from all members,
             or if they have a sandbox: those return plain values.
         python: the caller's, which its owner's devices can provide.
+        view: if the caller offers one.
     """
 
     def __init__(
@@ -87,8 +89,9 @@ class StreamLeader(Leader):
         estimates: ItemEstimates | None = None,
         for_program: bool = False,
         python: CallerPython | None = None,
+        view: CallerView | None = None,
     ) -> None:
-        self._python = python
+        self._python, self._view = python, view
         self._estimates = estimates or ItemEstimates()
         self._activities = [call.activity for call in activities_in(task)]
         self._requires = str(settings.requires)
@@ -286,7 +289,8 @@ class StreamLeader(Leader):
         capabilities = dict(worker.capabilities)
         if Permission.RUN_ANY_CODE in self._permissions(worker):
             capabilities = with_any_function(worker.capabilities, self._requires)
-            if self._python and self._python.sends_bytecode and BUILDS_ENVIRONMENTS in capabilities:
+            has_view = self._view is not None and not explain_copying(capabilities, self._view.terms.arch)
+            if self._python and self._python.sends_bytecode and (has_view or BUILDS_ENVIRONMENTS in capabilities):
                 version = self._python.version.removesuffix("t")
                 if not str(capabilities.get("python")).startswith(f"{version}."):
                     capabilities["python"] = version

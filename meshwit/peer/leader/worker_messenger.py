@@ -140,7 +140,11 @@ class WorkerMessenger:
             if Permission.RUN_ANY_CODE not in granted and PICKLE not in str(settings.requires):
                 calling = calling.by_name_only()
             blobs = blobs if own else [*blobs, *calling.modules, *calling.stored.values()]
-            calling = calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
+            is_shared = Permission.SHARE_ENVIRONMENT in granted
+            if not own and is_shared and effect.has_view and calling.view and calling.view.python:
+                calling = calling.in_view()
+            elif not own:
+                calling = calling.elsewhere(same_person=is_shared)
         opened = OpenStep(
             effect.step, job.id, encoded.header, settings.priority, settings.one_at_a_time, sorted(settings.exclusive),
             settings.once, settings.timeout_s, settings.memory_max_bytes, blobs, [],

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.environments.descriptions import CallerPython, PackagePin
-from meshwit.file_view.support import ViewTerms
+from meshwit.file_view.support import CallerView
 from meshwit.file_view.view_variables import select_shared
 from meshwit.lazy import lazy_pattern
 
@@ -37,23 +37,6 @@ class MainImport(NamedTuple):
     module: str
     extends: tuple[str, ...] = ()
     is_unused: bool = False
-
-
-class CallerView(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Offers the caller's files and software to its owner's devices.
-
-    Attributes:
-        folder: its working directory.
-        local_paths: these are each device's own.
-        python: its interpreter, if the tasks are Python calls.
-        has_copies: the items also name the blobs of a copy, which a device with a view need not fetch.
-    """
-
-    terms: ViewTerms
-    folder: bytes
-    local_paths: tuple[bytes, ...] = ()
-    python: str = ""
-    has_copies: bool = False
 
 
 class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
@@ -84,6 +67,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         temporary_identity: of its temporary folder, by which a peer recognizes that it shares that folder.
         source_packages: those that were installed from a folder or repository, by top-level module.
         imports: of its main file; empty if none has effects.
+        local_paths: these are each device's own.
         view: None if its tasks use copies everywhere.
     """
 
@@ -112,6 +96,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     source_packages: dict[str, list[PackagePin]] = {}
     imports: list[MainImport] = []
     view: CallerView | None = None
+    local_paths: tuple[bytes, ...] = ()
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
@@ -136,6 +121,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
             authkey=b"",
             python=self.python if same_person else None,
             view=self.view if same_person else None,
+            local_paths=self.local_paths if same_person else (),
             source_packages={
                 name: pins for name, pins in self.source_packages.items() if same_person or name in self.packages
             },

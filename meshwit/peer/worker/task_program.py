@@ -18,6 +18,7 @@ from meshwit.lang.offer import Activity
 from meshwit.model.job_environment import CallerEnvironment, current_environment
 from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.policy.work_kinds import task_kinds
+from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
@@ -158,17 +159,21 @@ class TaskPrograms:
             fields["variables"], calling = shared.environment, None  # any worker process can start a program
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
-            fields["calling"] = msgspec.structs.asdict(
+            fields["calling"] = _describe_calling(
                 calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )
-            for name in ("python", "source_packages", "imports", "view"):
-                fields["calling"][name] = msgspec.to_builtins(fields["calling"][name])
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max, is_sandboxed, runs_code)
         if own and opened.job in self._caller_environment:
             surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         runs_program = any(call.runs_program for call in called)
         return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code, runs_program=runs_program)
+
+    def move_into_view(self, program: TaskProgram, opened: OpenStep, variables: dict[str, str]) -> dict[str, Any]:
+        """The fields for a process that has the caller's files and software, and these variables."""
+        assert opened.calling is not None and opened.calling.view is not None
+        calling = _describe_calling(msgspec.structs.replace(opened.calling, environment=variables))
+        return program.fields | {"calling": calling, "view_step": (opened.calling.view.folder, opened.job)}
 
     def make_borrowed(
         self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]
@@ -254,6 +259,11 @@ class TaskPrograms:
             raise StepRefusedError("what was sent is not a step")
         rest = iter(buffers)
         return [bytes_of(shared[place][0]) if place in shared else next(rest) for place in range(count)]
+
+
+def _describe_calling(calling: CallingProgram) -> dict[str, Any]:
+    fields = msgspec.structs.asdict(calling) | {"view": None}
+    return fields | {name: msgspec.to_builtins(fields[name]) for name in ("python", "source_packages", "imports")}
 
 
 def _outline(header: Buffer) -> object:

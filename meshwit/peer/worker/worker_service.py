@@ -5,6 +5,7 @@ from __future__ import annotations
 import array
 import asyncio
 import math
+import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -19,7 +20,9 @@ from meshwit.bench.resources import (
 from meshwit.bench.sizes import rough_size
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
+from meshwit.file_view.call_protocol import ViewedPython
 from meshwit.file_view.support import FILE_VIEW, ViewAccess, explain_copying
+from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
@@ -54,8 +57,9 @@ from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.early_outputs import EarlyOutputs
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.step_environments import StepEnvironments
+from meshwit.peer.worker.step_views import StepViews
 from meshwit.peer.worker.task_host import TaskHost
-from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
+from meshwit.peer.worker.task_program import StepRefusedError, TaskProgram, TaskPrograms
 from meshwit.peer.worker.usage_meter import UsageMeter
 from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
@@ -70,6 +74,8 @@ SANDBOX_MEMORY_SHARE = 0.75
 """The part of the memory for tasks that is divided among sandboxes, by their cores; the rest stays with the owner."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
+
+_device_paths = lazy_module("meshwit.system.mounting.device_paths")
 
 
 class WorkerService:
@@ -124,6 +130,7 @@ class WorkerService:
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
+        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal))
         self._pool_options = pool_options or {}
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()
@@ -134,7 +141,7 @@ class WorkerService:
         self._fetch = fetch
         self.folder_access: Callable[[int], object] = lambda _: None
         """See `FolderService.access_for`."""
-        self.view_access: Callable[[int, PeerId], ViewAccess] | None = None
+        self.view_access: Callable[..., ViewAccess] | None = None
         """See `ViewService.access_for`."""
         self.capabilities: Mapping[str, object] = {}
         self._send = send
@@ -427,7 +434,6 @@ class WorkerService:
             prepare = partial(
                 self.pools.prepare,
                 effect.number,
-                program.fields,
                 timeout_s=timeout_s,
                 memory_max_bytes=self._memory_max(effect.leader, opened),
                 once=opened.once,
@@ -435,17 +441,51 @@ class WorkerService:
                 tasks_max=program.tasks_max,
                 on_death=partial(self._process_died, effect.number),
             )
-            prepare(make_pool)
 
             def move(venv: Path) -> None:
                 self._count_exactly(effect.number)
                 kept_for = None if opened.resources.gpu_count else (venv, tenant)
-                prepare(partial(WorkerPool, 1, venv=venv, **self._pool_options), kept_for=kept_for)
+                prepare(program.fields, partial(WorkerPool, 1, venv=venv, **self._pool_options), kept_for=kept_for)
 
-            if step and (own or same_person) and opened.calling and opened.calling.python:
-                self.environments.open(step, opened.calling.python, move, is_local=own)
+            def prepare_without_view(reason: str = "") -> None:
+                prepare(program.fields, make_pool)
+                if step and (own or same_person) and opened.calling and opened.calling.python:
+                    self.environments.open(step, opened.calling.python, move, is_local=own)
+                if step and reason:
+                    self._announce(step, f"uses no file view: {reason}")
+
+            _check_local_paths(opened)
+            if step and tenant and opened.calling and opened.calling.folder and self._uses_view(effect.leader, opened):
+                self._prepare_in_view(step, program, prepare, prepare_without_view)
+            else:
+                prepare_without_view()
         except (StepRefusedError, CodecError, OSError) as reason:
             self._loop.call_soon(self._refuse, effect.number, str(reason))
+
+    def _prepare_in_view(
+        self, step: HostedStep, program: TaskProgram, prepare: Callable[..., None], leave: Callable[[str], None]
+    ) -> None:
+        opened, calling, setup = step.opened, step.opened.calling, self._pool_options["codec_setup"]
+        assert calling and calling.view and self.view_access
+        paths = _device_paths.list_device_paths(calling.view.user, is_home=False)
+        viewed = ViewedPython(
+            device=step.leader,
+            caller=calling.view,
+            variables=calling.environment,
+            local_paths=calling.local_paths,
+            access=self.view_access(step.number, step.leader, program.tenant),
+            is_training=calling.python is not None and calling.python.declared.is_subprocess,
+            blobs=setup["blobs"],
+            scratch=setup["scratch"],
+        )
+        shape = viewed.access, viewed.local_paths, viewed.is_training
+        self._count_exactly(step.number)
+        self._views.open(step.number, None if calling.view.terms.is_required else leave)
+        prepare(
+            self.programs.move_into_view(program, opened, paths.add_drivers(calling.environment)),
+            partial(WorkerPool, 1, viewed=viewed, **self._pool_options),
+            kept_for=None if opened.resources.gpu_count else shape,
+        )
 
     def _announce(self, step: HostedStep, note: str) -> None:
         if self.host.hosted(step.number) is step:
@@ -478,6 +518,7 @@ class WorkerService:
         self._activities.pop(number, None)
         self._sandboxed.discard(number)
         self.environments.close(number)
+        self._views.close(number)
         for batch in [batch for batch, step in self._step_of.items() if step == number]:
             self._forget(batch)  # the pool reports nothing more of it
         if self._unprepared.pop(number, None) is not None:
@@ -512,6 +553,7 @@ class WorkerService:
         numbers = effect.batch.items.numbers
         self._left[effect.number] = len(numbers)
         self._step_of[effect.number] = effect.step
+        self._views.note_batch(effect.step, effect.number)
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
         batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)
         try:
@@ -535,6 +577,9 @@ class WorkerService:
         self._begun_lately.clear()
 
     def _results(self, results: BatchResults) -> None:
+        if results.failures:
+            number = self._step_of.get(results.batch_id, 0)
+            results.failures = self._views.screened(number, results.batch_id, results.failures)
         unstartable = [each for each in results.failures.values() if each.kind == "unstartable"]
         if unstartable:
             # A device error, not an item error; other devices may not have it.
@@ -580,7 +625,7 @@ class WorkerService:
             self._begun_timer.cancel()
             self._begun_timer = None
         self._left.pop(batch, None)
-        self._step_of.pop(batch, None)
+        self._views.forget_batch(self._step_of.pop(batch, 0), batch)
 
     def _recall(self, effect: do.RecallFromPool) -> None:
         """Take items back from the pool, after an earlier recall of the same step."""
@@ -605,3 +650,9 @@ class WorkerService:
                 back += taken
         self._perform(self.host.recalled(effect.step, back, self._loop.time()))
         self.feed()
+
+
+def _check_local_paths(opened: OpenStep) -> None:
+    for path in opened.calling.local_paths if opened.calling else ():
+        if not os.path.exists(path):
+            raise StepRefusedError(f"has no {os.fsdecode(path)}")

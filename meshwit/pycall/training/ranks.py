@@ -26,6 +26,7 @@ from meshwit.pycall.training import barrier_hook
 from meshwit.pycall.training.folder_sync import FolderSync
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.folder_mirror import FolderMirror
+from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
 from meshwit.workspace.copies import Workspace
 from meshwit.workspace.entries import EntryKind, PathEntry
@@ -45,6 +46,7 @@ class Endpoint(NamedTuple):
     address: str
     interface: str
     port: int
+    has_view: bool = False
 
 
 class RankSet(NamedTuple):
@@ -79,11 +81,13 @@ def survey(towards: str, modules: Sequence[str]) -> Endpoint:
         free.bind(("", 0))
         address, port = route.getsockname()[0], free.getsockname()[1]
     names = (name for name, some in psutil.net_if_addrs().items() if any(each.address == address for each in some))
-    return Endpoint(address, next(names, ""), port)
+    return Endpoint(address, next(names, ""), port, ViewedCalls.current is not None)
 
 
 def run_ranks(ranks: RankSet) -> tuple[int, int]:
     """Run the processes until all have succeeded or one fails. Returns its rank and exit code."""
+    if ViewedCalls.current is not None:
+        return _run_in_view(ranks, ViewedCalls.current)
     if (guard := ForeignFiles.current) is None:
         with open(ranks.log, "ab", buffering=0) as log:
             return _supervise(ranks, Path.cwd(), log.write, None)
@@ -100,6 +104,17 @@ def run_ranks(ranks: RankSet) -> tuple[int, int]:
         for conflict in () if code else sync.send(set, is_last=True):
             write(f"meshwit: rank {ranks.first_rank}: {conflict}\n".encode(errors="replace"))
         return rank, code
+
+
+def _run_in_view(ranks: RankSet, view: ViewedCalls) -> tuple[int, int]:
+    """Temporary files stay on this device, like those of a cluster's node."""
+
+    def write(data: bytes) -> None:
+        with open(ranks.log, "ab", buffering=0) as log:
+            log.write(data)
+
+    with tempfile.TemporaryDirectory(dir=view.scratch, ignore_cleanup_errors=True) as temporary, view.live():
+        return _supervise(ranks._replace(variables=ranks.variables | {"TMPDIR": temporary}), Path.cwd(), write, None)
 
 
 def _exchange(sync: FolderSync, ranks: RankSet, actions: bytes) -> None:
@@ -140,8 +155,9 @@ def _serve_barrier(listener: socket.socket, sync: Callable[[bytes], object]) -> 
 def _supervise(
     ranks: RankSet, folder: Path, write: Callable[[bytes], object], sync: Callable[[bytes], object] | None
 ) -> tuple[int, int]:
+    scratch = ViewedCalls.current.scratch if ViewedCalls.current else None
     with contextlib.ExitStack() as stack:
-        file = Path(stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)), "output")
+        file = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=scratch, ignore_cleanup_errors=True)), "output")
         output, printed = stack.enter_context(file.open("ab")), stack.enter_context(file.open("rb"))
         has_partners = sync and ranks.variables.get("GROUP_WORLD_SIZE") != "1"
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0))) if has_partners else None

@@ -20,7 +20,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
 from itertools import dropwhile
@@ -51,7 +51,7 @@ psutil = lazy_module("psutil")
 USES: Final = "uses the file"
 STARTS: Final = "starts another program"
 SHARES: Final = "uses shared state of `multiprocessing`"
-_SHARED_STATE: Final = frozenset({
+SHARED_STATE: Final = frozenset({
     ("multiprocessing.managers", "RebuildProxy"), ("meshwit.pycall.pickling.inherited_objects", "fetch"),
 })  # fmt: skip
 """Names in the pickles of objects that only work on the device that made them."""
@@ -150,6 +150,10 @@ class ForeignFiles:
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling it in a child of the worker process watches that child for its whole life."""
         return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None, "outside": self.outside}
+
+    def allow(self, local_paths: Iterable[bytes]) -> None:
+        """Let calls use these paths of this device."""
+        self._needed = (*self._needed, *(os.path.join(os.fsdecode(path), "") for path in local_paths))
 
     def await_refusals(self) -> None:
         """Abandon the running call once another thread or a child is refused. Blocks for ever."""
@@ -267,7 +271,7 @@ class ForeignFiles:
             self._made_now.append(os.fsdecode(arguments[0]))
             with self._unwatched():
                 self.outside.note_made(self._made_now[-1])
-        elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
+        elif event == "pickle.find_class" and arguments in SHARED_STATE and _is_sent_by_program():
             self._refuse(SHARES)
         elif event == PROGRAM_FILE:  # like the one above, also in the arguments of an initializer
             self._refuse(_file_reason(arguments[0]))

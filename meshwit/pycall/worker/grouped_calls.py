@@ -19,6 +19,7 @@ from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.fresh_callables import FIXED, fresh
 from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.viewed_calls import ViewedCalls
 
 GROUP_S_MAX: Final = 0.1
 """Calls not started by this time are returned: they may be long, and other slots should share them."""
@@ -103,7 +104,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
             if text:
                 os.write(fd, text.encode())
     ForeignFiles.call_failed = failure is not None
-    return GroupOutcome(values, clock() - began, None if ForeignFiles.current else failure)
+    return GroupOutcome(values, clock() - began, None if ForeignFiles.current or ViewedCalls.current else failure)
 
 
 def _announcing(function: Callable[..., Any], calls: Iterable[Any]) -> Callable[..., Any]:

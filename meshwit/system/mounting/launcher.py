@@ -74,7 +74,7 @@ def _call(name: str, *arguments: object) -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), name)
 
 
-class Launcher:
+class ViewLauncher:
     """Turns this process, which must have one thread, into the launcher."""
 
     def __init__(self, channel: socket.socket) -> None:
@@ -213,4 +213,4 @@ def _list_children() -> list[int]:
 
 if __name__ == "__main__":
     os.set_inheritable(int(sys.argv[1]), False)
-    Launcher(socket.socket(fileno=int(sys.argv[1]))).serve()
+    ViewLauncher(socket.socket(fileno=int(sys.argv[1]))).serve()

@@ -4,8 +4,8 @@ CUDA reads `CUDA_VISIBLE_DEVICES` once per process and keeps its memory until th
 nothing of other steps. So such a step runs each batch in a **dedicated** pool of one process, which later batches with
 the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
 
-A step in a built environment has dedicated processes too. They stay for the next step of the same caller, as shared
-ones do, because imports are slow.
+A step in a built environment or a file view has dedicated processes too. They stay for the next step of the same
+caller, as shared ones do, because imports are slow.
 """
 
 from __future__ import annotations
@@ -101,6 +101,7 @@ class PoolSet:
         Steps with an equal `kept_for` take over each other's idle processes.
         """
         if make_pool is None:
+            self._steps.pop(step_id, None)
             self._in_shared.add(step_id)
             self.shared.prepare(step_id, program, on_death=on_death, **options)
         else:
@@ -174,6 +175,10 @@ class PoolSet:
         pools = self.shared, *(each.pool for each in self._dedicated.values())
         items = (each.item_of(pid) for each in pools if isinstance(each, WorkerPool))
         return next((each for each in items if each is not None), None)
+
+    def step_of(self, pid: int) -> int | None:
+        """The step of a dedicated process that is running an item."""
+        return next((each.step_id for each in self._dedicated.values() if each.pool.item_of(pid) is not None), None)
 
     async def close(self) -> None:
         """End all dedicated processes."""

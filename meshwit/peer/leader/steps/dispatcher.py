@@ -358,7 +358,7 @@ class Dispatcher:
             step.lenders[worker.id], self.has_borrowed = worker.lender, True
         if worker.own or worker.home:
             step.builders.add(worker.id)
-        if step.settings.runs_programs and self._offers_view(step, worker):
+        if self._offers_view(step, worker):
             step.viewers.add(worker.id)
         if worker.home and step.settings.runs_programs:
             step.judge = worker.id
@@ -425,6 +425,7 @@ class Dispatcher:
             PrepareStep(
                 peer, step.number, step.task, step.captured, step.settings, step.path, step.since, adopted,
                 programs=str(programs or ""), plain_results=worker is not None and worker.plain_results,
+                has_view=peer in step.viewers,
             )
         )  # fmt: skip
 

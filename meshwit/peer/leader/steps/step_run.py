@@ -134,7 +134,7 @@ class StepRun:
         self.is_complete = complete
         self.builders: set[PeerId] = set()
         self.viewers: set[PeerId] = set()
-        """The workers whose programs get a file view."""
+        """The workers that can give its tasks a file view."""
         """Peers that may hand back a failed item while they build an environment for it."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()

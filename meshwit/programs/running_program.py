@@ -30,7 +30,7 @@ SHUTDOWN_S: Final = 3.0
 
 
 @dataclass
-class ProgramRun:
+class RunningProgram:
     """One attempt on this device.
 
     Attributes:

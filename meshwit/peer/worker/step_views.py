@@ -1,0 +1,87 @@
+"""Decides what follows when a Python call fails in a file view on this device. Shell.
+
+A step leaves its view if the caller's Python cannot serve it here. It then runs as it would on a device without views.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from meshwit.lazy import is_installed
+from meshwit.peer.exec.messages import TaskFailure
+
+OUTDATED_MAX: Final = 3
+"""Repeats of one call after conflicts, before its failure counts against this device."""
+_MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
+
+
+@dataclass(slots=True)
+class _Step:
+    leave: Callable[[str], None] | None
+    has_left: bool = False
+    viewed_batches: set[int] = field(default_factory=set)
+    outdated: Counter[int] = field(default_factory=Counter)
+
+
+class StepViews:
+    """The steps whose calls run in views.
+
+    Args:
+        refuse: ends a step with a reason.
+    """
+
+    def __init__(self, refuse: Callable[[int, str], object]) -> None:
+        self._refuse = refuse
+        self._steps: dict[int, _Step] = {}
+
+    def open(self, number: int, leave: Callable[[str], None] | None) -> None:
+        """Follow a step. `leave` prepares it without a view, for a reason; None if it requires one."""
+        self._steps[number] = _Step(leave)
+
+    def close(self, number: int) -> None:
+        """Forget a step."""
+        self._steps.pop(number, None)
+
+    def note_batch(self, number: int, batch: int) -> None:
+        """Note that a batch goes to the pool."""
+        if (step := self._steps.get(number)) and not step.has_left:
+            step.viewed_batches.add(batch)
+
+    def forget_batch(self, number: int, batch: int) -> None:
+        """Note that a batch has ended."""
+        if step := self._steps.get(number):
+            step.viewed_batches.discard(batch)
+
+    def screened(self, number: int, batch: int, failures: Mapping[int, TaskFailure]) -> dict[int, TaskFailure]:
+        """Mark the failures after which the call is simply repeated."""
+        step, screened = self._steps.get(number), dict(failures)
+        for item, failure in failures.items() if step and batch in step.viewed_batches else ():
+            assert step is not None
+            if "SIGILL" in failure.message and failure.kind in ("killed", "unloadable", "unstartable"):
+                self._refuse(number, "has a processor that lacks an instruction of the caller's software")
+            elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
+                step.outdated[item] += 1
+            elif step.leave and (reason := _explain_leaving(failure)):
+                if not step.has_left:
+                    step.has_left = True
+                    step.leave(reason)
+            else:
+                continue
+            screened[item] = TaskFailure("raised", failure.type, failure.message, awaits_environment=True)
+        return screened
+
+
+def _explain_leaving(failure: TaskFailure) -> str:
+    is_broken = failure.kind == "unloadable" and failure.type in ("", "ImportError", "ModuleNotFoundError")
+    if failure.kind == "unstartable" or is_broken:
+        cause = failure.traceback.strip().rpartition("\n")[2] or failure.message
+        return f"the caller's Python does not start there ({cause})"
+    if failure.type.endswith("UnviewableForeignFileError"):
+        return f"a call {failure.message}"
+    if (found := _MISSING_MODULE.fullmatch(failure.message)) and is_installed(found[1]):
+        return f"only it has {found[1]}"
+    return ""

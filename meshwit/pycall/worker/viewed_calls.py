@@ -1,0 +1,144 @@
+"""Surrounds the calls of a worker process that runs in a file view; see `file_view.call_server`.
+
+A call that has touched no file costs one look at a shared byte. After any other, the caller's device validates what it
+has read, and applies what it has written.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import mmap
+import os
+import socket
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
+from meshwit.lazy import lazy_module
+from meshwit.outcome import PickledError
+from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
+from meshwit.pycall.worker.file_guard import SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
+
+_launcher = lazy_module("meshwit.system.mounting.launcher")
+_observations = lazy_module("meshwit.workspace.observations")
+
+_LOCKS: Final = frozenset({"fcntl.flock", "fcntl.lockf"})
+_WATCHED: Final = _LOCKS | {"os.mkdir", "pickle.find_class", PROGRAM_FILE}
+
+
+class OutdatedForeignFileError(ForeignFileError):
+    """A file that the call depends on has changed. Any device may repeat it."""
+
+
+class UnviewableForeignFileError(ForeignFileError):
+    """The call needs something that a view lacks."""
+
+
+class ViewedCalls:
+    """For this process.
+
+    Attributes:
+        current: set in a process that runs in a view.
+        scratch: a folder of this device.
+    """
+
+    current: ViewedCalls | None = None
+
+    def __init__(self, channel: int, flag: int, scratch: Path) -> None:
+        self.scratch = scratch
+        self._channel, self._flag = socket.socket(fileno=channel), mmap.mmap(flag, 1)
+        self._channel.set_inheritable(False)
+        os.close(flag)
+        self._step: object = None
+        self._has_locked, self._refusal = False, ""
+        self._shared_folders: list[str] = []
+        sys.addaudithook(self._audit)
+
+    @classmethod
+    def connect(cls, scratch: Path) -> None:
+        """Set `current`, if this process was started in a view."""
+        if descriptors := os.environ.pop(CHANNEL_VARIABLE, ""):
+            channel, flag = map(int, descriptors.split(","))
+            cls.current = cls(channel, flag, scratch)
+
+    def begin(self, folder: bytes, step: object) -> None:
+        """Prepare for the calls of a step."""
+        if step != self._step:
+            self._step = step
+            self._ask("begin", folder, step)
+
+    def checked(self, function: Callable[[Any], Any], folder: bytes, step: object) -> Callable[[Any], Any]:
+        """Wrap a function, so that it fails unless its use of files counts."""
+        flag = self._flag
+
+        def call(item: Any) -> Any:
+            if step != self._step:
+                self.begin(folder, step)
+            ForeignFiles.call_failed = False
+            try:
+                value = function(item)
+            except BaseException as error:
+                is_outcome = isinstance(error, PickledError)
+                self._finish(has_raised=is_outcome, is_abandoned=not is_outcome)
+                raise
+            if flag[0] or self._refusal:
+                self._finish(has_raised=False, is_abandoned=ForeignFiles.call_failed)
+            return value
+
+        return call
+
+    @contextlib.contextmanager
+    def live(self) -> Iterator[None]:
+        """Within the block, files reach the caller when they are closed, and the caller's changes show at once."""
+        self._finish(has_raised=False, is_abandoned=False)
+        self._ask("live", True)
+        try:
+            yield
+        finally:
+            self._ask("live", False)
+
+    def _finish(self, *, has_raised: bool, is_abandoned: bool) -> None:
+        if self._refusal:
+            raise ForeignFileError(self._refusal)
+        if not self._flag[0]:
+            return
+        shared = [os.fsencode(os.path.realpath(folder)) for folder in self._shared_folders]
+        end = CallEnd(has_raised, is_abandoned, self._has_locked, shared)
+        self._has_locked, self._shared_folders = False, []
+        if fault := self._ask("finish", tuple(end))[1]:
+            kinds = _observations.ViewFaultKind
+            errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
+            raise errors.get(fault[0], ForeignFileError)(fault[1]) from None
+
+    def _ask(self, *message: object) -> Any:
+        try:
+            _launcher.send_message(self._channel, message)
+            return _launcher.receive_message(self._channel)[0]
+        except OSError:
+            raise ForeignFileError("lost its view") from None
+
+    def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event not in _WATCHED:
+            return
+        if event in _LOCKS:
+            self._has_locked = True
+        elif event == "os.mkdir":
+            if _accepts_existing_folder() and not isinstance(arguments[0], int):
+                self._shared_folders.append(os.path.abspath(os.fsdecode(arguments[0])))
+        elif event == PROGRAM_FILE or (arguments in SHARED_STATE and _is_sent_by_program()):
+            self._refusal = f"shares {arguments[0]} with its caller" if event == PROGRAM_FILE else SHARES
+            raise ForeignFileError(self._refusal)
+
+
+def _accepts_existing_folder() -> bool:
+    """Whether `os.makedirs` or `Path.mkdir` is making one with `exist_ok`, or as the parent of another."""
+    frame = sys._getframe(2)
+    is_parent = frame.f_back is not None and frame.f_back.f_code is frame.f_code
+    return frame.f_code.co_name in ("makedirs", "mkdir") and (is_parent or frame.f_locals.get("exist_ok") is True)
+
+
+def _is_sent_by_program() -> bool:
+    """A task may pass its own shared state to its children."""
+    return str(sys._getframe(2).f_globals.get("__name__")).startswith(("meshwit.plugins.", "meshwit.pycall.pickling."))
