@@ -10,14 +10,16 @@ import os
 import random
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
 from meshwit.system import SYSTEM
 
 T = TypeVar("T")
-_TRIES: Final = 100
-_WAIT_MAX_S: Final = 0.01
+_ROUNDS: Final = 50
+_TRIES_PER_ROUND: Final = 4
+_WAIT_MAX_S: Final = 0.02
 _RANDOM: Final = random.Random()
 """A generator of its own, because the user's code may have seeded the shared one."""
 
@@ -58,11 +60,12 @@ def read_start(path: Path, bytes_max: int) -> bytes:
 def _retry(call: Callable[[], T]) -> T:
     """The result of the call, repeated while Windows refuses it.
 
-    Waits are random. Equal ones fall into step with a reader that polls, and then every try finds the file open.
+    A wait tends to end together with that of a reader that polls, which then has the file open. So each round has
+    several tries without a wait, and the waits differ.
     """
-    for _ in range(0 if SYSTEM.can_remove_open_files else _TRIES):
-        try:
-            return call()
-        except PermissionError:
-            time.sleep(_RANDOM.uniform(0, _WAIT_MAX_S))
+    for _ in range(0 if SYSTEM.can_remove_open_files else _ROUNDS):
+        for _ in range(_TRIES_PER_ROUND):
+            with suppress(PermissionError):
+                return call()
+        time.sleep(_RANDOM.uniform(0, _WAIT_MAX_S))
     return call()

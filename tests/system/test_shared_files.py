@@ -59,6 +59,23 @@ def test_retries_do_not_fall_into_step_with_a_reader_that_polls(tmp_path, monkey
     assert random.getstate() == state
 
 
+def test_retries_outlast_a_reader_that_wakes_with_the_writer(tmp_path, monkeypatch):
+    refusals, replace = [PermissionError()] * 10, os.replace
+
+    def replace_unless_open(source, target):
+        if refusals:
+            raise refusals.pop()
+        replace(source, target)
+
+    (tmp_path / "new").write_bytes(b"new")
+    with monkeypatch.context() as windows:
+        windows.setattr(SYSTEM, "can_remove_open_files", False)
+        windows.setattr(os, "replace", replace_unless_open)
+        windows.setattr(shared_files, "time", SimpleNamespace(sleep=lambda _: refusals.append(PermissionError())))
+        replace_file(tmp_path / "new", tmp_path / "file")
+    assert (tmp_path / "file").read_bytes() == b"new"
+
+
 @pytest.mark.parametrize(("owner", "name"), [(os, "replace"), (Path, "open")], ids=["writing", "reading"])
 def test_the_file_of_a_running_peer_outlasts_refusals_of_an_instant(tmp_path, monkeypatch, owner, name):
     refusals = [PermissionError("another program uses the file")] * 3
