@@ -99,7 +99,7 @@ FLOORS["meshwit.file_view"] = SHARED | {"meshwit.bench", "meshwit.workspace"}
 FLOORS["meshwit.programs"] = SHARED | {"meshwit.bench", "meshwit.workspace", "meshwit.file_view"}
 for name in ("meshwit.plugins", "meshwit.pycall", "meshwit.peer", "meshwit.peer.leader", "meshwit.peer.control"):
     FLOORS[name] = FLOORS[name] | {"meshwit.programs", "meshwit.workspace", "meshwit.file_view"}
-for name in ("exec", "protocol", "worker"):
+for name in ("exec", "mesh", "protocol", "worker"):
     FLOORS[f"meshwit.peer.{name}"] |= {
         "meshwit.file_view.support",
         "meshwit.file_view.view_variables",

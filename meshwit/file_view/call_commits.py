@@ -2,29 +2,48 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
+from meshwit.blob import BlobSource
 from meshwit.file_view.caller_files import CallerFiles
 from meshwit.file_view.queries import CommitChanges, ViewFaultError
-from meshwit.workspace.destination import Destination
+from meshwit.workspace.attempt_log import AttemptLog
+from meshwit.workspace.destination import AppliedAttempt, Destination
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import parents, shown
 from meshwit.workspace.snapshots import FOLDER_LOCK
-from meshwit.workspace.validation import Attempt, Discard
+from meshwit.workspace.validation import Attempt, Discard, DiscardReason
 
 
-def commit_call(destination: Destination, query: CommitChanges, *, has_home: bool) -> None:
-    """As in a local pool, the last call to overwrite a file wins. Raises ViewFaultError and OSError.
+class CallCommits:
+    """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking."""
 
-    Args:
-        has_home: the caller's device runs calls too. They work in place, so they cannot be validated against this one.
-    """
-    with FOLDER_LOCK:
-        observed = _observe_now(query) if query.is_live else query.observations
-        attempt = Attempt.in_view(query.changes, observed)
-        attempt = attempt._replace(replaceable=query.changes, keeps_conflicts=query.is_live)
-        if has_home and (shared := [path for path in query.coordinated if path in query.changes]):
-            raise ViewFaultError(ViewFaultKind.SPECIAL, f"updated {shown(shared[0])} in place, or under a lock")
-        if isinstance(outcome := destination.apply(attempt, "call"), Discard):
-            raise ViewFaultError(ViewFaultKind.CHANGED, outcome.detail)
+    def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
+        self._folder, self._log = folder, AttemptLog(job)
+        self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
+        self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
+
+    def commit(self, query: CommitChanges, item: int, device: str, *, has_home: bool) -> None:
+        """Raises ViewFaultError and OSError.
+
+        Args:
+            has_home: the caller's device runs calls too. They work in place, so their locks mean nothing to this one.
+        """
+        query.observations.folder = self._folder
+        with FOLDER_LOCK:
+            observed = _observe_now(query) if query.is_live else query.observations
+            attempt = Attempt.in_view(query.changes, observed)
+            attempt = attempt._replace(replaceable=query.changes, keeps_conflicts=query.is_live)
+            outcome: AppliedAttempt | Discard
+            if has_home and (shared := [path for path in query.coordinated if path in query.changes]):
+                outcome = Discard(DiscardReason.SPECIAL, f"updated {shown(shared[0])} in place, or under a lock")
+            else:
+                outcome = self._destination.apply(attempt, device)
+            self._log.add(item, device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
+        if isinstance(outcome, Discard):
+            is_conflict = outcome.reason is DiscardReason.CONFLICT
+            raise ViewFaultError(ViewFaultKind.CHANGED if is_conflict else ViewFaultKind.SPECIAL, outcome.detail)
 
 
 def _observe_now(query: CommitChanges) -> TaskObservations:

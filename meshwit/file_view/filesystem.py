@@ -145,12 +145,18 @@ class ViewFilesystem:
             self._layer.record.depend(join_path(folder.origin, name), None, Dependence.STATUS)
 
     def link(self, node: int, folder: int, name: bytes) -> NodeAttributes:
-        """See `FuseFilesystem`. Programs link a new file and remove its first name, to create a file atomically."""
+        """See `FuseFilesystem`."""
         found, parent = self._nodes[node], self._nodes[folder]
         self._check_change(parent, name)
-        if found.origin:
+        if found.disk != parent.disk:
+            raise refuse(errno.EXDEV)
+        if found.is_system or (found.origin and found.status is None):
             raise ViewFaultError(ViewFaultKind.SPECIAL, f"made a hard link to {shown(found.origin)}")
         self._depend_on_absence(parent, name)
+        self._layer.depend(found, Dependence.STATUS)
+        self._layer.own(found)
+        if found.content:
+            found.content.make_whole(self._layer.source)
         found.links += 1
         self._layer.attach(parent, name, found)
         return self._enter(parent, name, found)
@@ -225,7 +231,7 @@ class ViewFilesystem:
             names, blocks, changed_ns = node.links + node.is_folder, -(-node.size // 4096) * 8, node.modified_ns
         else:  # all disks appear as one, so their inode numbers must not meet
             inode, blocks, changed_ns = status.inode, status.blocks, status.changed_ns
-            names = 1 if node.is_folder and node.children else status.names
+            names = 1 if node.is_folder and node.children else status.names + node.links - 1
         if status is not None:
             inode ^= self._disks.setdefault(status.disk, len(self._disks)) << 52
         return NodeAttributes(

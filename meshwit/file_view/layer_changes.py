@@ -25,10 +25,13 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
     """The changes, but for the files that are `unfinished`. Raises ViewFaultError and OSError."""
     record = layer.record
     changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
-    for path, node in layer.walk():
+    first_names: dict[ViewNode, bytes] = {}
+    for path, node in sorted(layer.walk(), key=lambda found: found[0] != found[1].origin):
         if node in unfinished:
             continue
-        if (change := _describe(layer, packer, path, node)) is not None:
+        if (first := first_names.setdefault(node, path)) != path:
+            changes[path] = _describe_link(node, path, record.observed.shorten(node.origin or first))
+        elif (change := _describe(layer, packer, path, node)) is not None:
             changes[path] = change
         elif node.origin == path:  # it was moved away and back
             changes.pop(path, None)
@@ -43,9 +46,8 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return None
     if stat.S_ISLNK(node.mode):
         return None if node.origin == path else PathEntry(EntryKind.LINK, node.target)
-    if not (node.is_folder or stat.S_ISREG(node.mode)) or node.links > 1:
-        kind = "hard link" if node.links > 1 else "special file"
-        raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the {kind} {shown(path)}")
+    if not (node.is_folder or stat.S_ISREG(node.mode)):
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the special file {shown(path)}")
     entry = _describe_attributes(node, layer.record.began_ns)
     if node.is_folder:
         return entry
@@ -62,6 +64,8 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return msgspec.structs.replace(entry, kind=EntryKind.APPENDED, content=tail)
     if node.status and node.origin == path and not node.status.rights & IS_OWN:
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {shown(path)}, which belongs to someone else")
+    if node.status and node.status.names > 1:
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {shown(node.origin)}, which has hard links")
     layer.depend(node, Dependence.CONTENT)
     content.make_whole(layer.source)
     content.resize(node.size)
@@ -70,6 +74,12 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         content.close()
     whole = packer.file(content.file, node.size)
     return msgspec.structs.replace(entry, content=whole, source=path if node.origin == path else b"")
+
+
+def _describe_link(node: ViewNode, path: bytes, original: bytes) -> PathEntry:
+    if not stat.S_ISREG(node.mode) or (node.origin and node.content):
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the hard link {shown(path)}")
+    return PathEntry(EntryKind.FILE, is_file=bool(node.origin), same_as=original)
 
 
 def _describe_attributes(node: ViewNode, began_ns: int) -> PathEntry:

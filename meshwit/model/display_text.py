@@ -21,3 +21,9 @@ def one_line(text: str, chars_max: int) -> str:
 def count_text(count: int, noun: str, nouns: str = "") -> str:
     """`1 error`, `2 errors`."""
     return f"{count:,} {noun if count == 1 else nouns or f'{noun}s'}"
+
+
+def list_some(names: list[str], shown_max: int = 3) -> str:
+    """The first names, and how many others there are."""
+    more = f" and {len(names) - shown_max:,} more" if len(names) > shown_max else ""
+    return ", ".join(names[:shown_max]) + more

@@ -7,6 +7,7 @@ Runs on an asyncio loop; nothing here blocks. A peer that is in no mesh has the 
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
@@ -28,7 +29,7 @@ from meshwit.bench.resources import (
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, DEFAULT_BYTES_MAX
-from meshwit.file_view.support import view_capabilities
+from meshwit.file_view.support import FILE_VIEW, is_wanted, view_capabilities
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
@@ -195,7 +196,9 @@ class JobEngine:
         self.capabilities = {"peer": self.name, FINDS_PROGRAMS: True} | found | allowed | supply.capabilities()
         self.capabilities |= settings.sandbox.capabilities() if settings.sandbox else {}
         self.capabilities |= {BUILDS_ENVIRONMENTS: True} if settings.environments_bytes else {}
-        if not isinstance(self.mesh, NoMesh):  # alone, a run simply tries
+        if isinstance(self.mesh, NoMesh):  # a run simply tries
+            self.capabilities |= {FILE_VIEW: True} if is_wanted(os.environ) else {}
+        else:
             self.capabilities |= await loop.run_in_executor(None, view_capabilities)
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():

@@ -16,6 +16,7 @@ from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.caller_folder import CallerFolder, PreparedRun
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
+from meshwit.workspace.attempt_log import AttemptLog
 from meshwit.workspace.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
@@ -71,6 +72,7 @@ class Settlement:
         self.destination = Destination(folder.folder, folder.store, job, title)
         self.policy = RepeatPolicy(folder.may_send, allows_repeats=allows_repeats)
         self.has_runs_in_place = False
+        self._log = AttemptLog(job)
         self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
@@ -81,8 +83,13 @@ class Settlement:
         packed: Any,
         label: str,
         record: Callable[[RunReply], CompletionRecord] = lambda _: NO_RECORD,
+        item: int = 0,
     ) -> SettledRun | RunCourse:
         """Handle a reply; call it once per attempt. Unless a course is returned, the result has been recorded.
+
+        Args:
+            label: for the names of conflicting files.
+            item: the run's number for `meshwit explain`.
 
         Raises:
             OSError: it cannot be recorded.
@@ -92,7 +99,7 @@ class Settlement:
         except ValueError as reason:
             reply = RunReply().failed(str(reason))
         try:
-            outcome = self._settle(run, reply, label, record)
+            outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
             outcome = f"{NOT_APPLIED}: {reason.strerror or reason}"
         if isinstance(outcome, str):
@@ -114,7 +121,7 @@ class Settlement:
         return list(map(shown, outcome.written)) if isinstance(outcome, AppliedAttempt) else []
 
     def _settle(
-        self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord]
+        self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord], item: int
     ) -> SettledRun | RunCourse | str:
         policy, attempt = self.policy, self._describe(run, reply)
         failure = self._identify_failure(run, reply)
@@ -139,6 +146,7 @@ class Settlement:
                 outcome = self.destination.apply(attempt, label, record(summary))
             except FileNotFoundError as reason:  # another device may name a blob that it never sent
                 outcome = Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
+        self._log.add(item, reply.device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
         if isinstance(outcome, Discard):
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
                 return f"{NOT_APPLIED}: it {outcome.detail}{_REMEDIES.get(outcome.reason, '')}"
@@ -147,7 +155,7 @@ class Settlement:
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
         if (run.in_place and not attempt.observations) or reply.why_in_place:
-            self.has_runs_in_place = True
+            self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone
             self.destination.note_work_in_place()
         policy.accept(run.course, attempt, outcome.approval, reply.device, failure)
         if run.course.place >= RunPlace.ALONE:

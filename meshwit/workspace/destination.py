@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
+from meshwit.system import SYSTEM
 from meshwit.system.file_copies import copy_ownership
 from meshwit.system.leases import is_open_for_writing
 from meshwit.workspace import undo
@@ -137,6 +138,8 @@ class Destination:
                 return Discard(DiscardReason.UNUSABLE, f"changed {shown(path)}, which is not a valid path here")
             if change.kind is EntryKind.OMITTED or (change.content is None and not change.source):
                 return Discard(DiscardReason.UNUSABLE, f"returned {shown(path)} without content")
+            if change.same_as and not attempt.observations:
+                return Discard(DiscardReason.UNUSABLE, f"returned the hard link {shown(path)}")
             if change.source and change.kind is not EntryKind.FILE:
                 return Discard(DiscardReason.UNUSABLE, f"returned an invalid move to {shown(path)}")
             if change.kind is EntryKind.LINK and not (
@@ -158,13 +161,15 @@ class Destination:
         plan.transaction.records = [(os.fsencode(file.absolute()), _size_of(file)) for file in record.files]
         try:
             with journal.staging([file.spare for file in plan.staged]):
-                for file in plan.staged:
+                for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
                     plan.stage(file, self._store)
                 with FOLDER_LOCK:
                     notes = journal.commit(plan.transaction, record.write)
         except (OverflowError, ValueError) as reason:
             return Discard(DiscardReason.UNUSABLE, f"returned invalid changes ({reason})")
         except OSError as reason:
+            if reason.errno == errno.EPERM and any(change.same_as for change in attempt.changes.values()):
+                return Discard(DiscardReason.SPECIAL, "made a hard link that this disk refuses")
             if reason.errno not in (errno.EEXIST, errno.EXDEV):
                 raise
             cause = "that are one name on this disk" if reason.errno == errno.EEXIST else "on another disk"
@@ -225,6 +230,7 @@ class _TransactionPlan:
         self._current = current
         self._vacated: set[bytes] = set()
         self._made: set[bytes] = set()
+        self._spares: dict[bytes, bytes] = {}
 
     def add(self, actions: dict[bytes, FileAction]) -> None:
         changes = self._attempt.changes
@@ -274,14 +280,19 @@ class _TransactionPlan:
         elif action is FileAction.PUT and now.kind is not EntryKind.ABSENT:
             target = self._current[path].listed_as or path
             self._keep(target, is_replaced=now.kind is EntryKind.FILE, now=now)
-        self.staged.append(_StagedFile(target, self._name_spare(path), change, now, action is FileAction.APPEND))
+        self._spares[path] = self._name_spare(path)
+        self.staged.append(_StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))
 
     def stage(self, staged: _StagedFile, store: BlobSource) -> None:
         path, spare, change, now, is_append = staged
         file = self._folder / os.fsdecode(spare)
         assert change.content is not None
         with open_content(change.content, store) as content:
-            if change.kind is EntryKind.LINK:
+            if change.same_as:
+                is_new = change.same_as in self._spares and not change.is_file
+                original = self._spares[change.same_as] if is_new else change.same_as
+                SYSTEM.hard_link(self._folder / os.fsdecode(original), file)
+            elif change.kind is EntryKind.LINK:
                 file.symlink_to(os.fsdecode(content.read()))
             else:
                 with file.open("xb") as copy:
@@ -291,7 +302,7 @@ class _TransactionPlan:
                 step = Appended(path, spare, now.size, now.modified_ns, file.stat().st_size, checksum_of(addition))
             self.transaction.appended.append(step)
             return
-        if change.kind is not EntryKind.LINK:
+        if change.kind is not EntryKind.LINK and not change.same_as:
             if change.source == path and now.kind is EntryKind.FILE:
                 copy_ownership(self._folder / os.fsdecode(path), file)
             self._set_time(file, change, now)

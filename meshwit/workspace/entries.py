@@ -60,6 +60,7 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
             in place; with no `content`, only its mode or time changed.
         age_ns: in a result, how long before the end of the run the file was written, so that outputs keep their order.
         changed_ns: on the caller's device, a time that programs cannot set, for versions of equal size and time.
+        same_as: in the result of a view, it is a hard link to this file of the result, or with `is_file` of the caller.
     """
 
     kind: EntryKind
@@ -72,6 +73,7 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
     source: bytes = b""
     age_ns: Annotated[int, msgspec.Meta(ge=0)] = 0
     changed_ns: int = 0
+    same_as: bytes = b""
 
     @property
     def version(self) -> tuple[int, int, int, int]:

@@ -11,6 +11,9 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.peer_to_ask import peer_for_jobs
+from meshwit.client.errors import CommandError
+from meshwit.peer.control.api import PeerError
+from meshwit.workspace import attempt_log
 
 app = CommandLine()
 
@@ -18,16 +21,29 @@ app = CommandLine()
 @app.command()
 def explain(
     job: JobName,
-    item: Annotated[int | None, Argument(metavar="[ITEM]", min=0, help="The item's number in its step.")] = None,
+    item: Annotated[
+        int | None, Argument(metavar="[ITEM]", min=0, help="The item's number in its step, or a run's number.")
+    ] = None,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Explain why a job is waiting, or why a Grid item ran where it did: the eligible peers and the choice made."""
-    with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant = find_job(job, client)
-        lines = client.explain(meant.id, item)
+    """Explain why a job is waiting, or why a Grid item ran where it did: the eligible peers and the choice made.
+
+    On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated.
+    """
+    with errors_reported(as_json):
+        try:
+            with peer_for_jobs(home, on) as client:
+                meant = find_job(job, client).id
+                lines = client.explain(meant, item)
+        except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
+            if not (meant := attempt_log.find_logged_job(job)):
+                raise
+            lines = []
+    lines += attempt_log.explain_attempts(meant, item)
+    lines = lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]
     if as_json:
-        print(msgspec.json.encode({"job": meant.id, "item": item, "lines": lines}).decode())
+        print(msgspec.json.encode({"job": meant, "item": item, "lines": lines}).decode())
     else:
         print("\n".join(sanitize(line) for line in lines))

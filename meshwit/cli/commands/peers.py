@@ -22,6 +22,8 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.local_peer import reach
 from meshwit.client.errors import CommandError
 from meshwit.client.working_alone import notice_texts
+from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, explain_copying
+from meshwit.model.display_text import list_some
 from meshwit.peer.control.api import MeshView, PeerView
 from meshwit.peer.leader.steps.capable_peers import capable
 
@@ -69,6 +71,8 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
         views = [capable.noted(one) for one in views]
     console.show("\n".join(peer_lines(views, width, keep="note" if capable is not None else "")))
     console.say(mesh_text(mesh))
+    for text in _describe_file_means(views):
+        console.say(sanitize(text))
     if capable is not None:
         console.say(capable.summary())
     if mesh.open:
@@ -77,6 +81,23 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
         console.say(text)
     if mesh.other_meshes:
         console.say(other_meshes_text(mesh))
+
+
+def _describe_file_means(views: Sequence[PeerView]) -> list[str]:
+    """How the owner's other devices get the files of this device's jobs."""
+    own = next((view.capabilities for view in views if view.me), {})
+    if FILE_VIEW not in own or own.get(OBSTACLE) == TURNED_OFF:
+        return []
+    reasons: dict[str, list[str]] = {}
+    for view in views:
+        if (view.own or view.me) and view.state == "alive":
+            reasons.setdefault(explain_copying(view.capabilities, own.get("arch")), []).append(view.name)
+    if sum(map(len, reasons.values())) < 2:
+        return []
+    return [
+        f"copies of your folder: {list_some(names)} ({reason})" if reason else f"file view: {list_some(names)}"
+        for reason, names in sorted(reasons.items())
+    ]
 
 
 def _watch(client: ControlClient, *, as_json: bool) -> None:

@@ -6,14 +6,13 @@ import contextlib
 from typing import Final
 
 from meshwit.client.each.run_streams import RunStreams
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, list_some
 from meshwit.programs.caller_folder import PreparedRun
 from meshwit.programs.messages import RunReply
 from meshwit.programs.settlement import Settlement
 from meshwit.workspace.repeats import RunCourse, RunPlace
 from meshwit.workspace.undo import KEPT_DAYS
 
-NAMES_SHOWN: Final = 3
 _SIDE_BY_SIDE: Final = "; --in-place runs them side by side, if they share no files"
 
 
@@ -44,7 +43,7 @@ class JobNotices:
         with contextlib.suppress(OSError):  # each run reports it
             names, unlisted = self._streams.folder.list_withheld()
             if names:
-                self._streams.warn(f"{others} do not get {_list_some(names)}; --with PATH adds one")
+                self._streams.warn(f"{others} do not get {list_some(names)}; --with PATH adds one")
             if unlisted:
                 self._streams.warn(
                     f"the folder is large: {others} see {unlisted:,} of its files only if the command or --with "
@@ -57,7 +56,7 @@ class JobNotices:
             return
         if prepared.has_view and (copying := sorted(self._streams.copying)):
             message = f"run {number} {prepared.why_in_place}, so it needs a file view"
-            self._announce("named", f"{message}, which {_list_some(copying)} cannot give it")
+            self._announce("named", f"{message}, which {list_some(copying)} cannot give it")
         elif not prepared.has_view:
             self._announce("named", f"run {number} works in place on this device: it {prepared.why_in_place}")
 
@@ -93,15 +92,17 @@ class JobNotices:
         lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
         for reason, count in self._settlement.policy.counts.most_common():
             lines.append(f"{count_text(count, 'attempt')} {reason.value}, and had to be repeated")
+        if self._settlement.policy.counts:
+            lines.append(f"for the runs and their reasons: meshwit explain {destination.job}")
         if self._has_others and self._viewing:
-            lines.append(f"used a file view: {_list_some(sorted(self._viewing))}")
+            lines.append(f"used a file view: {list_some(sorted(self._viewing))}")
         for obstacle in dict.fromkeys(self._copying.values()) if self._has_others else ():
             names = sorted(name for name, other in self._copying.items() if other == obstacle)
-            lines.append(f"used copies: {_list_some(names)}" + (f" ({obstacle})" if obstacle else ""))
+            lines.append(f"used copies: {list_some(names)}" + (f" ({obstacle})" if obstacle else ""))
         if self._in_place:
             lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self.leftovers:
-            lines.append(f"kept from unfinished runs, and possibly incomplete: {_list_some(self.leftovers)}")
+            lines.append(f"kept from unfinished runs, and possibly incomplete: {list_some(self.leftovers)}")
         if destination.kept_files:
             lines.append(
                 f"{count_text(destination.kept_files, 'file')} replaced or deleted; "
@@ -113,8 +114,3 @@ class JobNotices:
         if kind not in self._announced:
             self._announced.add(kind)
             self._streams.warn(message)
-
-
-def _list_some(names: list[str]) -> str:
-    more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
-    return ", ".join(names[:NAMES_SHOWN]) + more

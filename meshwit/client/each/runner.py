@@ -275,7 +275,8 @@ class Runner:
             record(outcome.reply).write()
         else:
             assert one.prepared is not None
-            outcome = self._settlement.settle(one.prepared, future.result(), str(one.run.number), record)
+            number = one.run.number
+            outcome = self._settlement.settle(one.prepared, future.result(), str(number), record, item=number)
         self._streams.leave_out(self._policy.left_out)
         self.notices.announce_start(self._policy.start)
         if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.codec import Buffer
+from meshwit.file_view.support import ViewAccess
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.job_device import JobDevice
@@ -106,7 +107,7 @@ class JobServices:
         self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
         self.router.on_folder_message = lambda *message: self._folder_service().received(*message)
         self._views: view_service.ViewService | None = None
-        self.worker_service.view_access = lambda *step: self._view_service().access_for(*step)
+        self.worker_service.view_access = self._open_view_access
         self.worker_service.capabilities = device.capabilities or {}
         self.router.on_view_message = lambda *message: self._view_service().received(*message)
         self._environments: environment_service.EnvironmentService | None = None
@@ -130,6 +131,10 @@ class JobServices:
             self.say, self.worker_service, self.leader_service, self._device.store, self.blobs.fetch, self._mesh.is_own
         )
         return self._folders
+
+    def _open_view_access(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess | None:
+        is_alone = leader == self.me and not self._device.linked_peers()
+        return None if is_alone else self._view_service().access_for(step, leader, tenant)
 
     def _view_service(self) -> view_service.ViewService:
         device, fetch = self._device, self.blobs.fetch

@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from meshwit.file_view.call_commits import commit_call
+from meshwit.file_view.call_commits import CallCommits
 from meshwit.file_view.exports import ExportedFiles
 from meshwit.file_view.prefetch import PrefetchAdvisor
 from meshwit.file_view.queries import (
@@ -42,7 +42,6 @@ from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.served_folder import stored_contents
 from meshwit.programs.view_runs import find_shell
 from meshwit.system import SYSTEM
-from meshwit.workspace.destination import Destination
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
@@ -55,7 +54,7 @@ class _ServedJob:
         homes = Path.home(), Path(variables.get("HOME") or Path.home())
         self._files = ExportedFiles(self.folder, homes, [*own, undo_folder()])
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
-        self.destination: Destination | None = None
+        self.commits: CallCommits | None = None
 
     @cached_property
     def _caller(self) -> CallerProfile:
@@ -135,10 +134,7 @@ class ServedViews:
                 raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
             if query.has_raised and not stream.conclude(peer, item):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
-        if served.destination is None:
-            served.destination = Destination(Path(os.fsdecode(served.folder)), self._store, job.id, job.calling.name)
-            served.destination.note_work_in_place()  # calls on the caller's device use the files themselves
-        observed = msgspec.structs.replace(query.observations, folder=served.folder)
-        query = msgspec.structs.replace(query, observations=observed)
-        await asyncio.to_thread(commit_call, served.destination, query, has_home=stream.has_home)
+        served.commits = served.commits or CallCommits(served.folder, self._store, job.id, job.calling.name)
+        device = worker.name if (worker := self._leader.workers.get(peer)) else ""
+        await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=stream.has_home)
         return ViewAnswer()

@@ -17,6 +17,7 @@ from typing import Final
 
 import meshwit
 from meshwit.bench.allowed_functions import SANDBOX
+from meshwit.file_view.support import view_capabilities
 from meshwit.model.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.exec.dedicated.sandbox import find_sandbox
@@ -26,6 +27,7 @@ from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import current_interfaces
 from meshwit.peer.mesh.lan.multicast_probe import multicast_fault
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
+from meshwit.peer.mesh.view_findings import diagnose_views
 from meshwit.peer.system.full_disk import full_disk, is_full
 from meshwit.peer.system.home import default_folder
 from meshwit.peer.trust.certificates import expelled_in
@@ -58,7 +60,8 @@ async def diagnose(
     observed, sandbox = await asyncio.gather(
         observe(home, mesh, peers, instance), asyncio.to_thread(_sandbox_finding, home or default_folder(), mesh)
     )
-    return [*diagnose_network(observed), sandbox]
+    offered = mesh.me.capabilities if mesh else await asyncio.to_thread(view_capabilities)
+    return [*diagnose_network(observed), *diagnose_views(offered, peers), sandbox]
 
 
 def _sandbox_finding(home: Path, mesh: MeshView | None) -> Finding:

@@ -141,7 +141,7 @@ class WorkerService:
         self._fetch = fetch
         self.folder_access: Callable[[int], object] = lambda _: None
         """See `FolderService.access_for`."""
-        self.view_access: Callable[..., ViewAccess] | None = None
+        self.view_access: Callable[..., ViewAccess | None] = lambda *_: None
         """See `ViewService.access_for`."""
         self.capabilities: Mapping[str, object] = {}
         self._send = send
@@ -225,7 +225,7 @@ class WorkerService:
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
         """Whether the tasks of a caller on another device see its files here."""
         view = opened.calling and opened.calling.view
-        is_served = self._relation(leader, opened) == (False, True) and self.view_access is not None
+        is_served = self._relation(leader, opened) == (False, True)
         return bool(view and is_served and not explain_copying(self.capabilities, view.terms.arch))
 
     def _skips_blobs(self, leader: PeerId, step: int) -> bool:
@@ -417,8 +417,9 @@ class WorkerService:
             program = self.programs.make(opened, effect.buffers, own=own, same_person=same_person)
             if same_person and not own and program.tenant and opened.calling and opened.calling.serves_folder:
                 program.fields["folder_access"] = self.folder_access(effect.number)
-            if program.runs_program and (own or same_person) and self.capabilities.get(FILE_VIEW) and self.view_access:
-                program.fields["view_access"] = msgspec.structs.astuple(self.view_access(effect.number, effect.leader))
+            may_view = program.runs_program and (own or same_person) and self.capabilities.get(FILE_VIEW) is True
+            if may_view and (access := self.view_access(effect.number, effect.leader)):
+                program.fields["view_access"] = msgspec.structs.astuple(access)
             self._activities[effect.number] = program.activity
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = program.runs_code
@@ -466,14 +467,15 @@ class WorkerService:
         self, step: HostedStep, program: TaskProgram, prepare: Callable[..., None], leave: Callable[[str], None]
     ) -> None:
         opened, calling, setup = step.opened, step.opened.calling, self._pool_options["codec_setup"]
-        assert calling and calling.view and self.view_access
+        access = self.view_access(step.number, step.leader, program.tenant)
+        assert calling and calling.view and access
         paths = _device_paths.list_device_paths(calling.view.user, is_home=False)
         viewed = ViewedPython(
             device=step.leader,
             caller=calling.view,
             variables=calling.environment,
             local_paths=calling.local_paths,
-            access=self.view_access(step.number, step.leader, program.tenant),
+            access=access,
             is_training=calling.python is not None and calling.python.declared.is_subprocess,
             blobs=setup["blobs"],
             scratch=setup["scratch"],

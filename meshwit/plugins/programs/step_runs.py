@@ -77,7 +77,7 @@ class StepRuns:
         if peer in self._others and not self._others[peer]:
             self._others[peer] = unpack(reply, RunReply).device
         self._settlement.policy.has_home = self.has_home
-        outcome = self._settlement.settle(prepared, reply, uuid.uuid4().hex[:6])
+        outcome = self._settlement.settle(prepared, reply, uuid.uuid4().hex[:6], item=number)
         if isinstance(outcome, RunCourse):
             self._courses[number] = outcome
             return outcome.cause

@@ -1,0 +1,119 @@
+"""What each attempt of a job read and wrote, and why it was repeated, for `meshwit explain`. It is only a cache."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.model.display_text import count_text
+from meshwit.system import SYSTEM
+from meshwit.workspace.entries import EntryKind
+from meshwit.workspace.observations import Dependence, ListingUse
+from meshwit.workspace.paths import is_bytecode, shown
+from meshwit.workspace.undo import KEPT_DAYS
+from meshwit.workspace.validation import Attempt
+
+PATHS_MAX: Final = 100
+"""Of each kind and attempt. Those in the job's folder come first."""
+BYTES_MAX: Final = 20 * 10**6
+"""Of one job. Beyond it, only discarded attempts are added."""
+_CHANGES: Final = {EntryKind.ABSENT: "deleted", EntryKind.APPENDED: "appended to"}
+
+
+class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One attempt.
+
+    Attributes:
+        repeated_because: completes "it ..."; empty if it counted.
+        paths: by what it did with them, how many there were, and some of them.
+    """
+
+    item: int
+    device: str
+    has_view: bool
+    repeated_because: str = ""
+    paths: dict[str, tuple[int, list[str]]] = {}
+
+    def describe(self) -> Iterator[str]:
+        """Lines for people."""
+        outcome = f"discarded, because it {self.repeated_because}" if self.repeated_because else "counted"
+        yield f"attempt on {self.device or 'another device'}, {'in' if self.has_view else 'without'} a view: {outcome}"
+        for use, (count, paths) in self.paths.items():
+            yield from (f"  {use} {path}" for path in paths)
+            if count > len(paths):
+                yield f"  {use} {count_text(count - len(paths), 'more path')}"
+
+
+def _log_folder() -> Path:
+    return SYSTEM.cache_folder() / "attempts"
+
+
+class AttemptLog:
+    """That of one job. It ignores errors of the disk."""
+
+    def __init__(self, job: str) -> None:
+        self._file, self._size = _log_folder() / re.sub(r"[^A-Za-z0-9-]", "_", job), 0
+
+    def add(self, item: int, device: str, attempt: Attempt, repeated_because: str = "") -> None:
+        """Note how an attempt has ended."""
+        if self._size > BYTES_MAX and not repeated_because:
+            return
+        paths = {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
+        data = msgspec.msgpack.encode(LoggedAttempt(item, device, bool(attempt.observations), repeated_because, paths))
+        with contextlib.suppress(OSError):
+            if not self._size:
+                _prune()
+            self._size += len(data)
+            with self._file.open("ab", buffering=0) as file:
+                file.write(len(data).to_bytes(4, "little") + data)
+
+
+def _prune() -> None:
+    _log_folder().mkdir(0o700, parents=True, exist_ok=True)
+    for old in _log_folder().iterdir():
+        with contextlib.suppress(OSError):
+            if time.time() - old.stat().st_mtime > KEPT_DAYS * 86_400:
+                old.unlink()
+
+
+def _group_paths(attempt: Attempt) -> dict[str, list[bytes]]:
+    groups: dict[str, list[bytes]] = {"read": list(attempt.findings.read or ())}
+    if observed := attempt.observations:
+        read = (path for path, seen in observed.paths.items() if seen.dependence is Dependence.CONTENT and seen.status)
+        listed = (path for path, listing in observed.listings.items() if listing.use is not ListingUse.IMPORT)
+        groups = {"read": list(map(observed.shorten, read)), "listed": list(map(observed.shorten, listed))}
+    for path, change in attempt.changes.items():
+        groups.setdefault(_CHANGES.get(change.kind, "wrote"), []).append(path)
+    return groups
+
+
+def _shorten(paths: Iterable[bytes]) -> tuple[int, list[str]]:
+    ordered = sorted(paths, key=lambda path: (is_bytecode(path), path.startswith(b"/"), b"/site-packages/" in path))
+    return len(ordered), list(map(shown, ordered[:PATHS_MAX]))
+
+
+def find_logged_job(start: str) -> str:
+    """The id of the only logged job that begins like this; empty if there is none, or several."""
+    with contextlib.suppress(OSError):
+        if len(found := [file.name for file in _log_folder().iterdir() if file.name.startswith(start)]) == 1:
+            return found[0]
+    return ""
+
+
+def explain_attempts(job: str, item: int | None) -> list[str]:
+    """The attempts of an item; without one, why items were repeated."""
+    lines: list[str] = []
+    with contextlib.suppress(OSError, msgspec.MsgspecError), (_log_folder() / job).open("rb") as file:
+        while size := int.from_bytes(file.read(4), "little"):
+            attempt = msgspec.msgpack.decode(file.read(size), type=LoggedAttempt)
+            if attempt.item == item:
+                lines += attempt.describe()
+            elif item is None and attempt.repeated_because:
+                lines.append(f"item {attempt.item} was repeated, because it {attempt.repeated_because}")
+    return lines
