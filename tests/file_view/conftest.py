@@ -1,0 +1,24 @@
+"""Two devices for the tests of a module."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.file_view.user_hosts import desk_of
+
+
+@pytest.fixture(scope="module")
+def desk():
+    with desk_of(2) as made:
+        yield made
+
+
+@pytest.fixture
+def away(desk, request):
+    """A shell on the caller's device, whose runs are all on the other one."""
+    return desk.shell(f"job{id(request)}", "meshwit each --requires 'not home'")
+
+
+@pytest.fixture
+def both(desk, request):
+    return desk.shell(f"job{id(request)}")

@@ -1,0 +1,187 @@
+"""A device that has only meshwit uses the caller's files and software, at the caller's paths."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+
+import pytest
+
+from tests.file_view.user_hosts import adopt, desk_of
+from tests.mesh.devices import wait_for
+
+long = pytest.mark.long
+needs_gcc = pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+CALLS = """
+import ctypes, os, sys, meshwit
+from pathlib import Path
+
+def call(number):
+    data = (Path(__file__).parent / "data" / "a").read_text() + Path("../above").read_text()
+    os.makedirs(os.path.expanduser("~/results"), exist_ok=True)
+    Path(f"~/results/{number}").expanduser().write_text(data)
+    return sys.prefix, os.getuid(), os.environ["PATH"]
+
+with meshwit.Executor(requires="not home") as executor:
+    assert set(executor.map(call, range(6))) == {call(6)}
+"""
+
+
+def write(shell, desk, **files):
+    for name, text in files.items():
+        (shell.folder / name.replace("_py", ".py").replace("_wit", ".wit")).write_text(text)
+    desk.give(shell.folder)
+
+
+def test_a_run_has_the_paths_programs_and_variables_of_its_caller(away):
+    away("mkdir -p ~/bin ~/.config ../out; echo setting > ~/.config/tool; echo input > ~/input; ln -s ~/.config link")
+    away("printf '#!/bin/sh\\ncat ~/.config/tool link/tool; id -u; echo $COLOUR $PWD; readlink -f \"$1\"' > ~/bin/tool")
+    line = "chmod +x ~/bin/tool; export PATH=~/bin:$PATH COLOUR=red; %s"
+    expected = away(line % "tool ~/input").stdout
+    done = away(line % "each 'tool {} | tee ../out/copy; mv {} ~/moved' ::: ~/input")
+    assert done.stdout == expected == away("cat ../out/copy").stdout
+    assert "used a file view: d1" in done.stderr and "1 on d1" in done.stderr
+    job = re.search(r"meshwit (?:undo|explain) (\w+)", away("each 'rm ~/moved; : {}' ::: 1").stderr)[1]
+    assert away(f"meshwit undo {job}; cat ~/moved").stdout.endswith("input\n")
+
+
+def test_a_call_has_the_files_and_python_of_its_caller(away, desk):
+    write(away, desk, main_py=CALLS)
+    away("mkdir data; printf a > data/a; printf b > ../above; python main.py")
+    assert away("cat ~/results/*").stdout == "ab" * 7
+
+
+@long
+def test_a_script_runs_the_callers_programs_on_both_devices(both, desk):
+    script = 'Job Main() { rows = Grid.Map(Program.Run("sleep 0.3; mine {} > ~/from{}", values: i), i in 1..12) return rows }'
+    write(both, desk, job_wit=script, mine="#!/bin/sh\necho $1 $COLOUR")
+    done = both("chmod +x mine; PATH=$PWD:$PATH COLOUR=blue meshwit run job.wit --json")
+    assert '"d1"' in done.stdout and '"d0"' in done.stdout
+    assert both("cat ~/from{1..12}").stdout == "".join(f"{number} blue\n" for number in range(1, 13))
+
+
+@long
+@needs_gcc
+def test_a_call_loads_a_library_beside_its_module(away, desk):
+    module = "import ctypes, pathlib\nlib = ctypes.CDLL(str(pathlib.Path(__file__).with_name('libk.so')))\n"
+    main = "import k, meshwit\nprint(list(meshwit.Executor(requires='not home').map(k.first_byte, ['x', 'y'])))"
+    source = '#include <stdio.h>\nint first(char *p) { FILE *f = fopen(p, "r"); int c = getc(f); fclose(f); return c; }'
+    write(away, desk, k_py=module + "def first_byte(name): return lib.first(name.encode())", main_py=main, source=source)
+    assert away("gcc -xc -shared -fPIC source -o libk.so; printf A > x; printf B > y; python main.py").stdout == "[65, 66]\n"
+
+
+@long
+def test_only_what_is_read_is_sent_and_only_once(away, desk):
+    def count_bytes(line):
+        before = int(desk.devices[1].host.run(["cat", "/sys/class/net/eth0/statistics/rx_bytes"]))
+        output = away(line).stdout
+        return int(desk.devices[1].host.run(["cat", "/sys/class/net/eth0/statistics/rx_bytes"])) - before, output
+
+    away("truncate -s 1G big; head -c 1M /dev/urandom | dd of=big bs=1M seek=500 conv=notrunc; echo > small")
+    line = "'dd if={} bs=1M skip=500 count=1 | cksum'"
+    count_bytes(f"each {line} ::: small")
+    first, output = count_bytes(f"each {line} ::: big")
+    second = count_bytes(f"each {line} ::: big")[0]
+    print(f"received {first:,} bytes, and then {second:,}")
+    assert output == away("dd if=big bs=1M skip=500 count=1 | cksum").stdout
+    assert 2**20 < first < 4 * 10**6 and second < 100_000
+    away("printf X | dd of=big bs=1M seek=500 conv=notrunc")
+    assert away(f"each {line} ::: big").stdout == away("dd if=big bs=1M skip=500 count=1 | cksum").stdout != output
+
+
+@long
+def test_a_run_can_wait_for_a_file(both):
+    process = both.start("each -j1 'touch ~/waiting; until [ -e go ] && grep -q {} go; do sleep 0.05; done' ::: now")
+    both("sleep 2; echo later > go; sleep 2; echo now > go")
+    both.finish(process)
+
+
+@long
+def test_local_paths_are_those_of_the_worker(both, desk):
+    (data := desk.devices[1].folder / "user" / "data").mkdir()
+    (data / "x").write_text("on the node")
+    desk.configure(desk.devices[1])
+    done = both(f"each --local {data} 'cat {data}/x > {{}}; echo {{}} > {data}/{{}}' ::: a b c; cat a")
+    assert done.stdout == "on the node" and "3 on d1" in done.stderr and (data / "b").read_text() == "b\n"
+    call = f"meshwit.Executor(local=['{data}']).submit(pathlib.Path('{data}/x').read_text).result()"
+    assert both(f'python -c "import meshwit, pathlib; print({call})"').stdout == "on the node\n"
+    assert "/nowhere" in both("each --local /nowhere true ::: 1", None).stderr
+
+
+@long
+def test_ranks_see_a_file_once_another_has_closed_it(both, desk):
+    script = """
+import os, pathlib, socket
+rank, address = int(os.environ["RANK"]), (os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"]))
+while rank and (partner := socket.socket()).connect_ex(address):
+    pass
+partner = partner if rank else socket.create_server(address).accept()[0]
+best = pathlib.Path.home() / "best"
+for turn in range(20):
+    if turn % 2 == rank:
+        (best.with_suffix(".new") if turn % 3 else best).write_text(str(turn) * 50_000)
+        turn % 3 and best.with_suffix(".new").replace(best)
+        partner.send(b"w"), partner.recv(1)
+    else:
+        partner.recv(1)
+        assert best.read_text() == str(turn) * 50_000, turn
+        partner.send(b"r")
+print("rank", rank, "agrees")
+"""
+    write(both, desk, fit_py=script)
+    done = both("meshwit train fit.py; cat ~/best | wc -c")
+    assert "1 on d0, 1 on d1" in done.stderr and done.stdout.count("agrees") == 2 and "100000" in done.stdout
+
+
+@long
+def test_explain_lists_reads_writes_and_repeats(both):
+    done = both("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
+    job = re.search(r"meshwit explain (\w+)", done.stderr)[1]
+    number = re.search(r"item (\d) was repeated, because it used n,", both(f"meshwit explain {job}").stdout)[1]
+    lines = json.loads(both(f"meshwit explain {job[:6]} {number} --json").stdout)["lines"]
+    assert done.stdout == "4\n" and {"  read n", "  wrote n", f"  wrote {'abcd'[int(number) - 1]}"} <= set(lines)
+    assert "discarded, because it used n, which changed meanwhile" in lines[0] and "counted" in " ".join(lines)
+
+
+@long
+def test_a_device_without_fuse_uses_copies_and_says_why():
+    with desk_of(3, "--slots", "1", prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False)) as desk:
+        shell, reason = desk.shell("work"), "/dev/fuse is missing or not accessible"
+        done = shell("for n in $(seq 12); do seq 99999 > $n; done; each 'sleep 0.4; cksum < {} > {}.sum' ::: *; cat *.sum")
+        assert done.stdout == shell("seq 99999 | cksum").stdout * 12
+        assert "used a file view: d0, d1" in done.stderr and f"used copies: d2 ({reason})" in done.stderr
+        for line in ("each 'sleep 0.3; cat {} > /dev/null' ::: $PWD/?", "each --requires file_view sleep ::: 0.{3,3,3,3,3,3}"):
+            assert "on d1" in (summary := shell(line).stderr.splitlines()[-1]) and "on d2" not in summary
+        assert f"copies of your folder: d2 ({reason})" in shell("meshwit peers").stderr
+        assert "use a file view on d1" in (findings := shell("meshwit doctor", None).stdout) and reason in findings
+        assert "modprobe fuse" in desk.devices[2].run("doctor").stdout
+        assert "requires a file view" in shell("MESHWIT_FILE_VIEW=off each --requires file_view true ::: 1", 255).stderr
+
+
+@long
+@needs_gcc
+def test_drivers_programs_and_packages_of_the_worker():
+    with desk_of(2, has_peers=False) as desk:
+        caller, worker = desk.devices
+        shell, own = desk.shell("work"), worker.folder / "own"
+        shell("echo 'int version(void) { return V; }' > d.c; echo 'int version(void); int main() { return version(); }' > p.c")
+        shell("for v in 1 2; do mkdir $v; gcc -shared -fPIC -DV=$v d.c -o $v/libcuda.so.1; done; gcc p.c -L1 -l:libcuda.so.1 -o p")
+        shutil.copytree(shell.folder / "2", own)
+        (own / "theirs").write_text("#!/bin/sh\necho from the worker")
+        (own / "theirs").chmod(0o755)
+        (own / "their_module.py").write_text("VALUE = 7")
+        desk.configure(worker, is_bare=False)
+        worker.variables |= {"LD_LIBRARY_PATH": str(own), "PATH": f"{own}:{worker.variables['PATH']}"}
+        worker.variables["PYTHONPATH"] = f"{worker.environment['PYTHONPATH']}:{own}"
+        caller.up("--open")
+        caller.wait_until_up()
+        worker.up("--open")
+        wait_for(lambda: len(caller.alive()) == len(worker.alive()) == 2, "they meet", caller, worker)
+        adopt(caller, worker)
+        each = "LD_LIBRARY_PATH=$PWD/1 each --requires"
+        assert shell(f"{each} home './p; echo $?' ::: ''; {each} 'not home' './p; echo $?' ::: ''").stdout.split() == ["1", "2"]
+        for command in ("theirs", "'true; theirs | cat'"):
+            assert shell(f"each --requires 'not home' -N0 {command} ::: 1").stdout == "from the worker\n"
+        call = "meshwit.Executor(requires='not home').submit(lambda: __import__('their_module').VALUE).result()"
+        assert shell(f'python -c "import meshwit; print({call})"').stdout == "7\n"
