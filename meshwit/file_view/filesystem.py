@@ -100,8 +100,8 @@ class ViewFilesystem:
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
-        is_probed = record.is_live or parent.origin in record.observed.listings or node.status is None
-        if is_special and (stat.S_ISFIFO(node.mode) or not is_probed):
+        is_harmless = record.is_live or node.status is None or record.has_listed_whole(parent.origin)
+        if is_special and (stat.S_ISFIFO(node.mode) or not is_harmless):
             raise ViewFaultError(ViewFaultKind.UNSUPPORTED, f"used the special file {shown(path)}")
         return self._enter(parent, name, node)
 

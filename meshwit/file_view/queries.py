@@ -52,6 +52,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         device: identifies the caller's device.
         folder: free of symbolic links.
         proof: shows the caller that a reply comes from a device that was served.
+        instruction_sets: of its processor, which its programs may rely on.
     """
 
     device: str
@@ -61,6 +62,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
     shell: bytes
     variables: dict[bytes, bytes]
     proof: str = ""
+    instruction_sets: frozenset[str] = frozenset()
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):

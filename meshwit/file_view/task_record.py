@@ -112,6 +112,10 @@ class TaskRecord:
             listing.use = max(listing.use, use)
         return names
 
+    def has_listed_whole(self, folder: bytes) -> bool:
+        """Whether a program is going through all entries of a folder, rather than looking for one."""
+        return (listing := self.observed.listings.get(folder)) is not None and listing.use is ListingUse.WHOLE
+
     def _classify_listing(self, path: bytes, thread: int) -> ListingUse:
         names = _name_program(thread)
         if not _LISTS_ALL.isdisjoint(names):

@@ -39,7 +39,6 @@ from meshwit.workspace.validation import (
 
 NOT_APPLIED: Final = "its changes were not applied"
 _STDERR_BYTES: Final = 64 * 1024
-_SIGILL: Final = 4
 _REFUSED_BY_VIEW: Final = re.compile(
     rb"Operation not (permitted|supported)|Function not implemented|Inappropriate ioctl|ownership.*Invalid argument"
 )
@@ -163,16 +162,13 @@ class Settlement:
         return SettledRun(summary, self._list_warnings(reply, attempt, outcome), frozenset(outcome.written))
 
     def _check_view(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
-        """Find the failures that are due to a view, or to running the caller's programs on another processor."""
+        """Find the results that are due to a view, although it has reported no fault."""
         if attempt.observations is None:
             return None
         if not attempt.is_trusted:
             return Discard(DiscardReason.UNUSABLE, "claims a view that it was not offered")
-        errors = self._read_errors(reply)
-        if not attempt.is_home and (reply.status == 128 + _SIGILL or b"Illegal instruction" in errors):
-            return Discard(DiscardReason.PROCESSOR, f"used an instruction that the processor of {reply.device} lacks")
         may_repeat = self.policy.allows_repeats and not self.policy.requires_view
-        if reply.failure and may_repeat and (found := _REFUSED_BY_VIEW.search(errors)):
+        if reply.failure and may_repeat and (found := _REFUSED_BY_VIEW.search(self._read_errors(reply))):
             return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{found[0].decode()}"')
         if run.in_place and self.has_runs_in_place and (updated := attempt.findings.read):
             return Discard(DiscardReason.NO_VIEW, f"updated {shown(updated[0])}, while other runs work in place")

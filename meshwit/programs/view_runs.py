@@ -6,6 +6,7 @@ import dataclasses
 import errno
 import os
 import shutil
+import signal
 import sys
 import threading
 import time
@@ -27,7 +28,7 @@ from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_host import RunHost, adopt_all_variables
 from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
-from meshwit.system.mounting.device_paths import list_device_paths
+from meshwit.system.mounting.device_paths import list_device_paths, list_instruction_sets
 from meshwit.system.mounting.launching import LauncherLink, describe_obstacle
 from meshwit.workspace.entries import Content
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
@@ -115,6 +116,7 @@ class _KeptView:
         except OSError as reason:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
+        self._view.launcher.watch_instructions(is_needed=not job.caller.instruction_sets <= list_instruction_sets())
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
 
@@ -144,6 +146,9 @@ class _KeptView:
             return ViewFault(ViewFaultKind.SERVING, "lost its view")
         if not isinstance(self._source, RemoteFiles):
             return None
+        if view.launcher.has_sigill or reply.status == 128 + signal.SIGILL:
+            detail = f"used an instruction that the processor of {program.host.name} lacks"
+            return ViewFault(ViewFaultKind.PROCESSOR, detail)
         if reply.timed_out and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
             return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         for name in find_reported(read_errors(view.private), os.environ.get("PATH")):

@@ -97,6 +97,7 @@ class ViewFaultKind(enum.IntEnum):
     SPECIAL = 4
     """Only the folder itself will do."""
     RECALLED = 5
+    PROCESSOR = 6
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):

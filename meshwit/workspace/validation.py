@@ -46,6 +46,7 @@ _OF_FAULTS: Final = {
     ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
     ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
+    ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
 }
 
 

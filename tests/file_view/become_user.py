@@ -1,7 +1,8 @@
 """Runs a command as an ordinary user of a desktop: `unshare --mount python become_user.py SETTINGS COMMAND...`.
 
 The settings are JSON: `user`, a number; `hidden`, folders that appear empty; `readable`, paths that the user can
-reach, even below a private folder; `has_fuse`; `disks`, folders that become small disks, with their sizes.
+reach, even below a private folder; `has_fuse`; `disks`, folders that become small disks, with their sizes;
+`replaced`, files that take the place of others.
 """
 
 import ctypes
@@ -43,6 +44,8 @@ def main():
             mount(f"/proc/self/fd/{descriptor}", path, flags=_BIND)
     for folder, size in settings["disks"].items():
         mount("none", folder, b"tmpfs", options=f"size={size},uid={settings['user']}")
+    for target, file in settings["replaced"].items():
+        mount(file, target, flags=_BIND)
     os.setgroups([])
     os.setgid(settings["user"])
     os.setuid(settings["user"])

@@ -54,7 +54,8 @@ def test_a_call_has_the_files_and_python_of_its_caller(away, desk):
 
 @long
 def test_a_script_runs_the_callers_programs_on_both_devices(both, desk):
-    script = 'Job Main() { rows = Grid.Map(Program.Run("sleep 0.3; mine {} > ~/from{}", values: i), i in 1..12) return rows }'
+    call = 'Program.Run("sleep 0.3; mine {} > ~/from{}", i)'
+    script = f"Job:Main() {{ MapCollection:rows = Grid.ForEach(i in Int.Range(1, 13)) => {call}; Return(rows); }}"
     write(both, desk, job_wit=script, mine="#!/bin/sh\necho $1 $COLOUR")
     done = both("chmod +x mine; PATH=$PWD:$PATH COLOUR=blue meshwit run job.wit --json")
     assert '"d1"' in done.stdout and '"d0"' in done.stdout
@@ -67,8 +68,13 @@ def test_a_call_loads_a_library_beside_its_module(away, desk):
     module = "import ctypes, pathlib\nlib = ctypes.CDLL(str(pathlib.Path(__file__).with_name('libk.so')))\n"
     main = "import k, meshwit\nprint(list(meshwit.Executor(requires='not home').map(k.first_byte, ['x', 'y'])))"
     source = '#include <stdio.h>\nint first(char *p) { FILE *f = fopen(p, "r"); int c = getc(f); fclose(f); return c; }'
-    write(away, desk, k_py=module + "def first_byte(name): return lib.first(name.encode())", main_py=main, source=source)
-    assert away("gcc -xc -shared -fPIC source -o libk.so; printf A > x; printf B > y; python main.py").stdout == "[65, 66]\n"
+    write(
+        away, desk, k_py=module + "def first_byte(name): return lib.first(name.encode())", main_py=main, source=source
+    )
+    assert (
+        away("gcc -xc -shared -fPIC source -o libk.so; printf A > x; printf B > y; python main.py").stdout
+        == "[65, 66]\n"
+    )
 
 
 @long
@@ -146,12 +152,19 @@ def test_explain_lists_reads_writes_and_repeats(both):
 
 @long
 def test_a_device_without_fuse_uses_copies_and_says_why():
-    with desk_of(3, "--slots", "1", prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False)) as desk:
+    with desk_of(
+        3, "--slots", "1", prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False)
+    ) as desk:
         shell, reason = desk.shell("work"), "/dev/fuse is missing or not accessible"
-        done = shell("for n in $(seq 12); do seq 99999 > $n; done; each 'sleep 0.4; cksum < {} > {}.sum' ::: *; cat *.sum")
+        done = shell(
+            "for n in $(seq 12); do seq 99999 > $n; done; each 'sleep 0.4; cksum < {} > {}.sum' ::: *; cat *.sum"
+        )
         assert done.stdout == shell("seq 99999 | cksum").stdout * 12
         assert "used a file view: d0, d1" in done.stderr and f"used copies: d2 ({reason})" in done.stderr
-        for line in ("each 'sleep 0.3; cat {} > /dev/null' ::: $PWD/?", "each --requires file_view sleep ::: 0.{3,3,3,3,3,3}"):
+        for line in (
+            "each 'sleep 0.3; cat {} > /dev/null' ::: $PWD/?",
+            "each --requires file_view sleep ::: 0.{3,3,3,3,3,3}",
+        ):
             assert "on d1" in (summary := shell(line).stderr.splitlines()[-1]) and "on d2" not in summary
         assert f"copies of your folder: d2 ({reason})" in shell("meshwit peers").stderr
         assert "use a file view on d1" in (findings := shell("meshwit doctor", None).stdout) and reason in findings
@@ -165,8 +178,10 @@ def test_drivers_programs_and_packages_of_the_worker():
     with desk_of(2, has_peers=False) as desk:
         caller, worker = desk.devices
         shell, own = desk.shell("work"), worker.folder / "own"
-        shell("echo 'int version(void) { return V; }' > d.c; echo 'int version(void); int main() { return version(); }' > p.c")
-        shell("for v in 1 2; do mkdir $v; gcc -shared -fPIC -DV=$v d.c -o $v/libcuda.so.1; done; gcc p.c -L1 -l:libcuda.so.1 -o p")
+        shell("echo 'int version(void) { return V; }' > d.c")
+        shell("echo 'int version(void); int main() { return version(); }' > p.c")
+        shell("for v in 1 2; do mkdir $v; gcc -shared -fPIC -DV=$v d.c -o $v/libcuda.so.1; done")
+        shell("gcc p.c -L1 -l:libcuda.so.1 -o p")
         shutil.copytree(shell.folder / "2", own)
         (own / "theirs").write_text("#!/bin/sh\necho from the worker")
         (own / "theirs").chmod(0o755)
@@ -180,7 +195,10 @@ def test_drivers_programs_and_packages_of_the_worker():
         wait_for(lambda: len(caller.alive()) == len(worker.alive()) == 2, "they meet", caller, worker)
         adopt(caller, worker)
         each = "LD_LIBRARY_PATH=$PWD/1 each --requires"
-        assert shell(f"{each} home './p; echo $?' ::: ''; {each} 'not home' './p; echo $?' ::: ''").stdout.split() == ["1", "2"]
+        assert shell(f"{each} home './p; echo $?' ::: ''; {each} 'not home' './p; echo $?' ::: ''").stdout.split() == [
+            "1",
+            "2",
+        ]
         for command in ("theirs", "'true; theirs | cat'"):
             assert shell(f"each --requires 'not home' -N0 {command} ::: 1").stdout == "from the worker\n"
         call = "meshwit.Executor(requires='not home').submit(lambda: __import__('their_module').VALUE).result()"

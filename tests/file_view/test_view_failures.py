@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import time
@@ -10,8 +11,9 @@ import psutil
 import pytest
 
 from meshwit.file_view.block_cache import LIMIT_VARIABLE, BlockCache
-from tests.file_view.user_hosts import FIRST_USER, desk_of
+from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
+from tests.netlab import command
 
 long = pytest.mark.long
 SLOW_READ = "'(head -c 1M; sleep 2.01; cat) < {} | cksum > {}.sum'"
@@ -19,20 +21,24 @@ ON_WORKER = 'grep -q "^ *61001 *61002 " /proc/self/uid_map'
 """Succeeds on the second device only."""
 
 
-def list_processes(word, user=FIRST_USER + 1):
-    found = psutil.process_iter(["uids", "cmdline", "status"])
-    alive = (process for process in found if process.info["status"] != psutil.STATUS_ZOMBIE)
-    return [p for p in alive if p.info["uids"].real == user and any(word in part for part in p.info["cmdline"] or ())]
+def list_processes(desk, word):
+    """Those on the second device that have a word in their command."""
+    found = []
+    for pid in command("ip", "netns", "pids", desk.devices[1].host.name).split():
+        with contextlib.suppress(psutil.NoSuchProcess):
+            if word in " ".join((process := psutil.Process(int(pid))).cmdline()):
+                found.append(process)
+    return found
 
 
-def await_reader():
-    return wait_for(lambda: [p for p in list_processes("2.01") if p.info["cmdline"][0] == "sleep"], "a run reads")
+def await_reader(desk):
+    wait_for(lambda: any(found.name() == "sleep" for found in list_processes(desk, "2.01")), "a run reads")
 
 
-def start_reading(shell):
+def start_reading(shell, desk):
     shell("head -c 30M /dev/urandom > big")
     process = shell.start(f"each {SLOW_READ} ::: big")
-    await_reader()
+    await_reader(desk)
     return process
 
 
@@ -40,8 +46,8 @@ def check_sum(shell):
     assert shell("cat big.sum").stdout == shell("cksum < big").stdout
 
 
-def test_a_file_that_is_edited_while_a_run_reads_it(away):
-    process = start_reading(away)
+def test_a_file_that_is_edited_while_a_run_reads_it(away, desk):
+    process = start_reading(away, desk)
     away("head -c 30M /dev/urandom | dd of=big conv=notrunc")
     assert "1 attempt used a file that changed meanwhile" in away.finish(process).stderr
     check_sum(away)
@@ -49,9 +55,9 @@ def test_a_file_that_is_edited_while_a_run_reads_it(away):
 
 @long
 @pytest.mark.parametrize("victim", ["launcher.py", "worker_main"])
-def test_a_server_that_dies(away, victim):
-    process = start_reading(away)
-    for found in list_processes(victim):
+def test_a_server_that_dies(away, desk, victim):
+    process = start_reading(away, desk)
+    for found in list_processes(desk, victim):
         found.kill()
     away.finish(process)
     check_sum(away)
@@ -59,20 +65,29 @@ def test_a_server_that_dies(away, victim):
 
 @long
 def test_the_server_of_a_python_call_dies(both, desk):
-    code = "import meshwit, os, time\ndef f(n):\n  file = open('data'); time.sleep(1.5); open(f'{n}', 'w').write(file.read())\n"
+    body = "file = open('data'); time.sleep(1.5); open(f'{n}', 'w').write(file.read())"
+    code = f"import meshwit, time\ndef f(n): {body}\n"
     process = both.start(f'echo content > data; python -c "{code}list(meshwit.Executor().map(f, range(12)))"')
-    wait_for(lambda: (both.folder / "0").exists() and list_processes("call_server"), "calls run")
-    for found in list_processes("call_server"):
+    wait_for(lambda: (both.folder / "0").exists() and list_processes(desk, "call_server"), "calls run")
+    for found in list_processes(desk, "call_server"):
         found.kill()
     both.finish(process)
     assert both("cat {0..11}").stdout == "content\n" * 12
 
 
 @long
-def test_another_processor_leaves_its_device_out(both):
-    both(f"echo 'if {ON_WORKER}; then kill -ILL $$; fi; sleep 0.2; echo done' > program")
-    done = both("each 'bash program {} | cat > {}' ::: $(seq 12); cat {1..12}")
-    assert done.stdout == "done\n" * 12 and "d1 is left out: a run used an instruction" in done.stderr
+def test_another_processor_leaves_its_device_out():
+    def prepare(desk):
+        (older := desk.base / "cpuinfo").write_text("processor: 0\nflags: fpu\n")
+        desk.configure(desk.devices[1], replaced={"/proc/cpuinfo": str(older)})
+
+    with desk_of(2, prepare=prepare) as desk:
+        shell = desk.shell("work")
+        signals = 'sleep 9 & kill -STOP $!; kill -9 $!; trap "echo {}" USR1; kill -USR1 $$'
+        assert shell(f"each --requires 'not home' '{signals}' ::: a").stdout == "a\n"
+        shell(f"echo 'if {ON_WORKER}; then kill -ILL $$; fi; sleep 0.2; echo done' > program")
+        done = shell("each 'bash program {} | cat > {}' ::: $(seq 12); cat {1..12}")
+        assert done.stdout == "done\n" * 12 and "d1 is left out: a run used an instruction" in done.stderr
 
 
 @long
@@ -81,25 +96,25 @@ def test_what_a_view_lacks_is_done_without_one(both):
     client = "import socket; s = socket.socket(socket.AF_UNIX); s.connect('$PWD/s'); print(s.recv(9))"
     process = both.start(f'python -c "{server}"')
     wait_for((both.folder / "s").exists, "it listens")
-    assert both(f'echo "{client}" > c.py; each "python c.py $PWD | cat" ::: /dev/null').stdout == "b'hello'\n"
+    assert both(f'echo "{client}" > c.py; each "python c.py {{}} | cat" ::: $PWD').stdout == "b'hello'\n"
     both.finish(process)
     assert both("mkfifo pipe; (echo through > pipe &); each 'cat $PWD/{} | cat' ::: pipe").stdout == "through\n"
 
 
 @long
-def test_processes_that_leave_their_group_are_ended(away):
+def test_processes_that_leave_their_group_are_ended(away, desk):
     done = away("each 'setsid sleep 600.5 > /dev/null 2>&1 & : {}' ::: 1")
-    assert "processes that it left running were killed" in done.stderr and not list_processes("600.5")
+    assert "processes that it left running were killed" in done.stderr and not list_processes(desk, "600.5")
 
 
 @long
-def test_an_interrupted_run_keeps_its_new_files(away):
+def test_an_interrupted_run_keeps_its_new_files(away, desk):
     process = away.start("exec each 'mkdir d; echo step > d/{}; exec > log; echo open; sleep 2.01; sleep 60' ::: a")
-    await_reader()
+    await_reader(desk)
     time.sleep(1.5)
     process.send_signal(signal.SIGINT)
     away.finish(process, None)
-    assert away("cat d/a log").stdout == "step\nopen\n" and not list_processes("sleep 60")
+    assert away("cat d/a log").stdout == "step\nopen\n" and not list_processes(desk, "sleep 60")
 
 
 @long
@@ -107,16 +122,16 @@ def test_an_interrupted_run_keeps_its_new_files(away):
 def test_a_caller_that_goes_away(fate):
     with desk_of(2) as desk:
         shell = desk.shell("work", "meshwit each --requires 'not home'")
-        process = start_reading(shell)
+        process = start_reading(shell, desk)
         os.kill(desk.caller.peer.pid, signal.SIGSTOP if fate == "sleeps" else signal.SIGKILL)
-        wait_for(lambda: not list_processes("cksum"), "the run ends", *desk.devices, patience_s=90)
+        wait_for(lambda: not list_processes(desk, "cksum"), "the run ends", *desk.devices, patience_s=90)
         os.kill(desk.caller.peer.pid, signal.SIGCONT)
         if shell.finish(process, None) and process.returncode == 0:
             check_sum(shell)
         else:
             assert not (shell.folder / "big.sum").exists()
         desk.devices[1].stop()
-        wait_for(lambda: not list_processes(""), "no process is left, and so no mount")
+        wait_for(lambda: not list_processes(desk, ""), "no process is left, and so no mount")
 
 
 @long
@@ -133,7 +148,9 @@ def test_files_beyond_the_size_of_the_cache(limit):
         done = shell("head -c 60M /dev/urandom > big; each 'sleep 0.5; cat big | cksum; : {}' ::: $(seq 8)")
         assert done.stdout == shell("cksum < big").stdout * 8
         stored = sum(file.stat().st_size for file in (desk.devices[1].folder / "cache/meshwit/blocks").glob("*/*"))
-        assert "lost access to files" in done.stderr if limit == "disk" else "on d1" in done.stderr and 0 < stored < 21e6
+        assert (
+            "lost access to files" in done.stderr if limit == "disk" else "on d1" in done.stderr and 0 < stored < 21e6
+        )
 
 
 def test_a_damaged_block_is_absent(tmp_path):

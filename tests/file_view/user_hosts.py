@@ -46,15 +46,16 @@ class Desk:
         """Make the files that the test has written belong to the caller."""
         give(path or self.home, FIRST_USER)
 
-    def configure(self, device, *, is_bare=True, has_fuse=True, disks=None, hidden=()):
+    def configure(self, device, *, is_bare=True, has_fuse=True, disks=None, replaced=None):
         user, others = FIRST_USER + self.devices.index(device), [d.folder for d in self.devices if d is not device]
         python = {sys.prefix, sys.base_prefix, os.path.realpath(sys.executable).rpartition("/bin/")[0], str(ROOT)}
         settings = {
             "user": user,
-            "hidden": [*map(str, (*others, *hidden)), *(PROGRAMS if is_bare and device is not self.caller else ())],
+            "hidden": [*map(str, others), *(PROGRAMS if is_bare and device is not self.caller else ())],
             "readable": sorted(python),
             "has_fuse": has_fuse,
             "disks": disks or {},
+            "replaced": replaced or {},
         }
         if is_bare and any(path.startswith("/usr") for path in python):  # the system's Python needs its folder
             settings["hidden"] = [path for path in settings["hidden"] if path != "/usr/bin"]

@@ -42,6 +42,7 @@ from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.served_folder import stored_contents
 from meshwit.programs.view_runs import find_shell
 from meshwit.system import SYSTEM
+from meshwit.system.mounting.device_paths import list_instruction_sets
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
@@ -67,6 +68,7 @@ class _ServedJob:
             shell=find_shell(self._variables.get("PATH")),
             variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(self._variables).items()},
             proof=secret and derive_view_proof(secret),
+            instruction_sets=list_instruction_sets(),
         )
 
     def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:

@@ -1,4 +1,4 @@
-"""The paths of a Linux device that are not files of its user: kernel interfaces, services and GPU drivers."""
+"""What a view takes from the Linux device that it is on: kernel interfaces, services, GPU drivers and the processor."""
 
 from __future__ import annotations
 
@@ -42,6 +42,10 @@ _DRIVER_LIBRARY: Final = re.compile(
     rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|(GLX|EGL|GLESv2|GLESv1_CM|vdpau)_nvidia|dxcore)\.so[\d.]*"
 )
 """These must have the version of the kernel's driver. The CUDA toolkit need not, so it is the caller's."""
+_INSTRUCTION_SET: Final = re.compile(
+    r"avx|amx|ss?se|fma|f16c|bmi|abm|adx|movbe|popcnt|aes|vaes|sha|gfni|v?pclmul|rd(rand|seed)|xop|"
+    r"asimd|sve|sme|fp|atomics|crc|pmull|bf16|i8mm|i?lrcpc|rv"
+)
 
 
 class DevicePaths(NamedTuple):
@@ -74,6 +78,15 @@ def list_device_paths(user: int, *, is_home: bool) -> DevicePaths:
     hardware = (path for pattern in _OF_HARDWARE for path in glob.glob(pattern))
     bound = {path: path for path in (*KERNEL_FOLDERS, *_OF_NETWORK, *hardware) if os.path.exists(path)}
     return DevicePaths(bound | {DRIVER_FOLDER + b"/" + name: file for name, file in _list_drivers()}, services)
+
+
+@cache
+def list_instruction_sets() -> frozenset[str]:
+    """The extensions of this device's processor, among other features."""
+    with contextlib.suppress(OSError), open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
+        line = next((line for line in file if line.startswith(("flags", "Features", "isa"))), "")
+        return frozenset(filter(_INSTRUCTION_SET.match, line.partition(":")[2].split()))
+    return frozenset()
 
 
 @cache

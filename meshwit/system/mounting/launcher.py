@@ -8,8 +8,9 @@ It obeys the process at the other end of a socket, which serves the mount:
 
     ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
     ("enter", [(source, target), ...])          -> ("entered",)
+    ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
-                                                -> ("started", pid), then ("ended", code, has_descendants)
+                                                -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
     ("count",)                                  -> ("descendants", whether any are left)
     ("clear",)                                  -> ("cleared",), once they are killed
     ("exec", arguments, folder, variables)      -> nothing
@@ -44,6 +45,8 @@ _PR_SET_CHILD_SUBREAPER = 36
 _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
 """Numbers of the system call, which only some C libraries wrap."""
 _DESCRIPTORS_MAX = 8
+_PTRACE_CONT, _PTRACE_SEIZE, _PTRACE_LISTEN, _TRACE_FORKS, _EVENT_STOP = 7, 0x4206, 0x4208, 6, 128
+_WAIT_FOR_ALL = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -81,6 +84,7 @@ class ViewLauncher:
         self._channel, self._folder = channel, b""
         self._running = 0
         self._root = -1
+        self._is_watching = self._has_sigill = False
 
     def serve(self) -> None:
         """Obey until the socket is closed."""
@@ -140,6 +144,11 @@ class ViewLauncher:
         self._root = os.open("/", os.O_RDONLY | os.O_DIRECTORY)
         return ("entered",)
 
+    def _watch(self, is_watching: bool) -> tuple[str]:
+        """Trace further programs, to learn if any of their processes dies of SIGILL: a pipeline would hide that."""
+        self._is_watching = is_watching
+        return ("watching",)
+
     def _spawn(
         self,
         arguments: Sequence[bytes],
@@ -154,7 +163,11 @@ class ViewLauncher:
         for descriptor in descriptors[3:]:
             os.set_inheritable(descriptor, True)
         os.chdir(folder)
+        self._has_sigill = False
         try:
+            if self._is_watching:
+                self._running = _spawn_traced(arguments, variables, descriptors[:3])
+                return "started", self._running
             self._running = os.posix_spawn(
                 arguments[0],
                 list(arguments),
@@ -175,13 +188,18 @@ class ViewLauncher:
         """Returns whether children are left."""
         code, has_children = None, True
         try:
-            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == self._running:
-                    code, self._running = os.waitstatus_to_exitcode(ended[1]), 0
+            while (event := os.waitpid(-1, os.WNOHANG | _WAIT_FOR_ALL))[0]:
+                pid, status = event
+                if os.WIFSTOPPED(status):
+                    _resume(pid, status)
+                    continue
+                self._has_sigill |= os.WIFSIGNALED(status) and os.WTERMSIG(status) == signal.SIGILL
+                if pid == self._running:
+                    code, self._running = os.waitstatus_to_exitcode(status), 0
         except ChildProcessError:
             has_children = False
         if code is not None:
-            send_message(self._channel, ("ended", code, has_children))
+            send_message(self._channel, ("ended", code, has_children, self._has_sigill))
         return has_children
 
     def _count(self) -> tuple[str, bool]:
@@ -191,13 +209,44 @@ class ViewLauncher:
         """Orphans become children of this process, so killing children until none is left reaches all descendants."""
         with contextlib.suppress(ChildProcessError):
             while True:
-                os.waitpid(-1, os.WNOHANG)
-                for pid in (children := _list_children()):
+                while os.waitpid(-1, os.WNOHANG | _WAIT_FOR_ALL)[0]:
+                    pass
+                for pid in _list_children():
                     os.kill(pid, signal.SIGKILL)
-                for pid in children:
-                    os.waitpid(pid, 0)
+                select.select([], [], [], 0.002)
         self._running = 0
         return ("cleared",)
+
+
+def _spawn_traced(arguments: Sequence[bytes], variables: Mapping[bytes, bytes], streams: Sequence[int]) -> int:
+    """Only signals and forks stop a traced process. Where tracing is forbidden, it simply runs."""
+    (go, ready), (started, starting) = os.pipe(), os.pipe()
+    if not (pid := os.fork()):
+        try:
+            os.setsid()
+            for place, descriptor in enumerate(streams):
+                os.dup2(descriptor, place)
+            for number in (signal.SIGPIPE, signal.SIGXFSZ):
+                signal.signal(number, signal.SIG_DFL)
+            os.close(starting)
+            os.read(go, 1)
+            os.execve(arguments[0], list(arguments), variables)
+        finally:
+            os._exit(127)
+    os.close(starting)
+    os.read(started, 1)  # it has its session, by which it is killed
+    _libc.ptrace(_PTRACE_SEIZE, pid, None, ctypes.c_void_p(_TRACE_FORKS))
+    os.write(ready, b"!")
+    for descriptor in (go, ready, started):
+        os.close(descriptor)
+    return pid
+
+
+def _resume(pid: int, status: int) -> None:
+    """Let a traced process go on as it would have; see ptrace(2)."""
+    event, number = status >> 16, os.WSTOPSIG(status)
+    is_suspended = event == _EVENT_STOP and number != signal.SIGTRAP
+    _libc.ptrace(_PTRACE_LISTEN if is_suspended else _PTRACE_CONT, pid, None, ctypes.c_void_p(0 if event else number))
 
 
 def _list_children() -> list[int]:

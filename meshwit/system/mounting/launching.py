@@ -52,10 +52,11 @@ class LauncherLink:
 
     Attributes:
         has_descendants: processes outlived the last program.
+        has_sigill: one of its processes was seen to die of an illegal instruction.
     """
 
     def __init__(self, channel: socket.socket, process: subprocess.Popen[bytes] | None = None) -> None:
-        self.has_descendants = False
+        self.has_descendants = self.has_sigill = False
         self._channel, self._process = channel, process
 
     @classmethod
@@ -93,6 +94,10 @@ class LauncherLink:
         """Put paths of this device over paths of the mount, which then becomes the root."""
         self._ask(("enter", list(binds)))
 
+    def watch_instructions(self, *, is_needed: bool) -> None:
+        """Set whether `has_sigill` covers all processes of further programs, which then cannot use a debugger."""
+        self._ask(("watch", is_needed))
+
     def spawn(
         self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str], descriptors: Sequence[int]
     ) -> LaunchedProcess:
@@ -109,7 +114,7 @@ class LauncherLink:
 
     def await_end(self) -> int:
         """The exit code of the running program, negative for a signal."""
-        _, code, self.has_descendants = launcher.receive_message(self._channel)[0]
+        _, code, self.has_descendants, self.has_sigill = launcher.receive_message(self._channel)[0]
         return int(code)
 
     def end_descendants(self, linger_s: float) -> bool:

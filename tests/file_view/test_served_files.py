@@ -1,0 +1,129 @@
+"""Which devices get the caller's files, and which files they never get."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+
+import msgspec
+import pytest
+
+from meshwit.file_view.queries import (
+    DescribeCaller,
+    ExaminePaths,
+    FileBlocks,
+    ListNames,
+    ReadBlocks,
+    ViewAnswer,
+    ViewFaultError,
+)
+from meshwit.file_view.support import CallerView, ViewTerms
+from meshwit.lang.runtime.item_calls import item_call
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.folders import ViewRequest
+from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions
+from meshwit.programs.messages import RunReply, pack
+from meshwit.programs.settlement import Settlement
+from meshwit.workspace.entries import EntryKind, PathEntry
+from meshwit.workspace.observations import TaskObservations
+from tests.mesh.attacked import founded, joined, loopback, run, until  # noqa: F401
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="views need Linux")
+if sys.platform == "linux":
+    from meshwit.file_view.caller_files import CallerFiles
+    from meshwit.file_view.exports import ExportedFiles
+
+
+def ask_for(file, status_of=None):
+    return ReadBlocks(FileBlocks(os.fsencode(file), CallerFiles().status(os.fsencode(status_of or file)), [0]))
+
+
+def test_attack_private_files_are_not_served(tmp_path):
+    home, work = tmp_path / "home", tmp_path / "home" / "work"
+    private = [
+        home / name for name in (".ssh/id", ".netrc", "dotfiles/key", "vault/aws/config", "mesh/key", "work/x/y")
+    ]
+    for file in (*private, work / "public"):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text("secret" if file in private else "public")
+    (work / ".meshwitignore").write_text("x/\n")
+    for link, target in {
+        ".ssh/linked": "dotfiles/key",
+        ".aws": "vault/aws",
+        "work/door": ".ssh",
+        "work/key": ".netrc",
+    }.items():
+        (home / link).symlink_to(home / target)
+    files = ExportedFiles(os.fsencode(work), [home], [home / "mesh"])
+    detours = [ask_for(work / "door/id"), ask_for(work / "key", private[1]), ask_for(f"{work}/../.netrc")]
+    detours += [ask_for(f"{home}//.netrc"), ask_for("/proc/self/environ"), ask_for(f"/proc/{os.getpid()}/environ")]
+    listings = [ListNames(os.fsencode(folder)) for folder in (home / ".ssh", work / "door", work / "x")]
+    for query in (*map(ask_for, private), *detours, *listings):
+        with pytest.raises(ViewFaultError):
+            files.answer(query)
+    for folder in (home / ".ssh", work / "door"):
+        assert not files.answer(ExaminePaths([], os.fsencode(folder), 100)).statuses
+    assert files.answer(ask_for(work / "public")).data == b"public"
+
+
+@pytest.mark.long
+def test_a_run_that_needs_a_private_file_runs_at_home(both, desk):
+    both("mkdir -p ~/.ssh; echo very-secret > ~/.ssh/id; echo hidden > ignored; echo ignored > .meshwitignore")
+    for path in ("~/.ssh/id", "ignored", "$(find $MESHWIT_HOME -name '*key*' -type f | head -1)"):
+        done = both(f'p={path}; each "sleep 0.3; cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')
+        assert done.stdout == both(f"cksum < {path}").stdout * 8 and "needed a private file" in done.stderr
+    assert not [
+        file for file in desk.devices[1].folder.rglob("*") if file.is_file() and b"very-secret" in file.read_bytes()
+    ]
+
+
+def test_attack_only_the_owners_devices_are_served_and_only_during_a_job(loopback):  # noqa: F811
+    (file := loopback / "file").write_text("content")
+
+    async def main():
+        async with founded(loopback) as ada, joined(loopback, "bob", ada) as bob:
+            answers, engine, services = asyncio.Queue(), ada.parts.jobs.engine, bob.parts.jobs.engine.services
+            services.router.on_view_message = lambda _peer, _message, buffers: answers.put_nowait(b"".join(buffers))
+
+            async def ask(query):
+                request = ViewRequest(job.leader.explanations[1].number, 0, None)
+                services.say(ada.id, request, [msgspec.msgpack.encode(query)])
+                answer = msgspec.msgpack.decode(await answers.get(), type=ViewAnswer)
+                return [] if answer.fault else [answer.data or answer.caller]
+
+            def open_job(view):
+                task = item_call(engine.registry.offer, "Program.Execute")
+                calling = CallingProgram("tenant", view=view)
+                opened = engine.open_stream(task, lambda _: None, needs=StreamNeeds(), calling=calling)
+                engine.leader_service.append(opened, [None])  # a step begins with its first item
+                return opened
+
+            job = open_job(CallerView(ViewTerms("any"), os.fsencode(loopback)))
+            assert await ask(ask_for(file)) == await ask(DescribeCaller()) == []
+            await ada.peer.mine("bob", False)
+            await bob.peer.mine("ada", False)
+            await until(lambda: ada.parts.is_own(bob.id), "they have one owner")
+            assert await ask(ask_for(file)) == [b"content"]
+            assert await ask(ask_for(next(ada.home.rglob("*key*")))) == []
+            engine.leader_service.append(job, [], last=True)
+            await job.ended.wait()
+            assert await ask(ask_for(file)) == []
+            job = open_job(None)
+            assert await ask(ask_for(file)) == []
+
+    run(main)
+
+
+def test_attack_another_persons_device_cannot_claim_a_view(tmp_path):
+    (work := tmp_path / "work").mkdir()
+    folder = CallerFolder(work, store := BlobStore(tmp_path / "blobs"), os.environ)
+    folder.view = ViewTerms("any")
+    prepared = folder.prepare("true", (), CommandOptions())
+    assert os.fsencode(tmp_path) not in prepared.packed[0]
+    planted = {os.fsencode(tmp_path / "planted"): PathEntry(EntryKind.FILE, b"x")}
+    for reply in (RunReply(changes=planted, observations=TaskObservations(), proof="guess"), RunReply(changes=planted)):
+        course = Settlement(folder, "job").settle(prepared, pack(reply, (), store), "1")
+        assert course.cause and not (tmp_path / "planted").exists()
