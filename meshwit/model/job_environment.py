@@ -62,7 +62,7 @@ class AdoptedVariables(NamedTuple):
 
 
 class CallerEnvironment(msgspec.Struct, frozen=True):
-    """A command's environment. Kept only in the local peer's memory, never recorded or sent to other devices.
+    """A command's environment. Kept only in the local peer's memory, and sent only to its owner's file views.
 
     Attributes:
         variables: environment variables.
