@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
 from meshwit.file_view.support import ViewAccess
+from meshwit.file_view.view_variables import select_own
 from meshwit.model.job_environment import IN_RUN_VARIABLE, adopt_variables, has_missing_path
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import shell_arguments
@@ -97,7 +98,7 @@ def adopt_all_variables(given: Mapping[bytes, bytes]) -> dict[str, str]:
     limits = {name: value for name, value in os.environ.items() if _THREAD_LIMIT.fullmatch(name)}
     assigned = {name: value for name, value in os.environ.items() if _ASSIGNED.fullmatch(name)}
     callers = {os.fsdecode(name): os.fsdecode(value) for name, value in given.items()}
-    return limits | callers | assigned | {IN_RUN_VARIABLE: "1"}
+    return limits | callers | select_own(os.environ) | assigned | {IN_RUN_VARIABLE: "1"}
 
 
 def rebase_variables(request: RunRequest, host: RunHost, present: Mapping[str, str], copy: Path) -> dict[str, str]:

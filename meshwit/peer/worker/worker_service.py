@@ -22,6 +22,7 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.file_view.call_protocol import ViewedPython
 from meshwit.file_view.support import FILE_VIEW, ViewAccess, explain_copying
+from meshwit.file_view.view_variables import select_own
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
@@ -470,10 +471,11 @@ class WorkerService:
         access = self.view_access(step.number, step.leader, program.tenant)
         assert calling and calling.view and access
         paths = _device_paths.list_device_paths(calling.view.user, is_home=False)
+        variables = calling.environment | select_own(os.environ)
         viewed = ViewedPython(
             device=step.leader,
             caller=calling.view,
-            variables=calling.environment,
+            variables=variables,
             local_paths=calling.local_paths,
             access=access,
             is_training=calling.python is not None and calling.python.declared.is_subprocess,
@@ -484,7 +486,7 @@ class WorkerService:
         self._count_exactly(step.number)
         self._views.open(step.number, None if calling.view.terms.is_required else leave)
         prepare(
-            self.programs.move_into_view(program, opened, paths.add_drivers(calling.environment)),
+            self.programs.move_into_view(program, opened, paths.add_drivers(variables)),
             partial(WorkerPool, 1, viewed=viewed, **self._pool_options),
             kept_for=None if opened.resources.gpu_count else shape,
         )
