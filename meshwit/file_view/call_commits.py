@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
+from typing import Final
 
 from meshwit.blob import BlobSource
 from meshwit.file_view.caller_files import CallerFiles
 from meshwit.file_view.queries import CommitChanges, ViewFaultError
+from meshwit.system.mounting.file_locks import hold_file_locks
 from meshwit.workspace.attempt_log import AttemptLog
 from meshwit.workspace.destination import AppliedAttempt, Destination
+from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
-from meshwit.workspace.paths import parents, shown
+from meshwit.workspace.paths import parents, shown, status_of
 from meshwit.workspace.snapshots import FOLDER_LOCK
 from meshwit.workspace.validation import Attempt, Discard, DiscardReason
+
+LOCK_S: Final = 10.0
+"""A call whose locks stay taken for this long is repeated on the caller's device."""
 
 
 class CallCommits:
@@ -28,22 +35,55 @@ class CallCommits:
         """Raises ViewFaultError and OSError.
 
         Args:
-            has_home: the caller's device runs calls too. They work in place, so their locks mean nothing to this one.
+            has_home: the caller's device runs calls too. They work in place, so they are not validated against this
+                one, and only the locks that both take keep them apart.
         """
         query.observations.folder = self._folder
-        with FOLDER_LOCK:
+        with contextlib.ExitStack() as stack:
+            obstacle = _take_locks(query, stack) if query.changes else ""
+            stack.enter_context(FOLDER_LOCK)
             observed = _observe_now(query) if query.is_live else query.observations
             attempt = Attempt.in_view(query.changes, observed)
             attempt = attempt._replace(replaceable=query.changes, keeps_conflicts=query.is_live)
             outcome: AppliedAttempt | Discard
-            if has_home and (shared := [path for path in query.coordinated if path in query.changes]):
-                outcome = Discard(DiscardReason.SPECIAL, f"updated {shown(shared[0])} in place, or under a lock")
+            if has_home and obstacle:
+                outcome = Discard(DiscardReason.SPECIAL, obstacle)
             else:
                 outcome = self._destination.apply(attempt, device)
-            self._log.add(item, device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
+        self._log.add(item, device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
         if isinstance(outcome, Discard):
             is_conflict = outcome.reason is DiscardReason.CONFLICT
             raise ViewFaultError(ViewFaultKind.CHANGED if is_conflict else ViewFaultKind.SPECIAL, outcome.detail)
+
+
+def _take_locks(query: CommitChanges, stack: contextlib.ExitStack) -> str:
+    """Returns why the changes cannot be kept apart from calls in place. Replacing a file would undo its locks."""
+    observed, changes = query.observations, query.changes
+    if patched := [path for path in map(observed.shorten, query.patched) if path in changes]:
+        return f"wrote into {shown(patched[0])}"
+    lasting = []
+    for path in query.locked:
+        change, status = changes.get(short := observed.shorten(path)), status_of(path)
+        if status is None and change and change.content:  # a new output, which a library locks as it writes
+            continue
+        if status is None:
+            return f"locked {shown(short)}, which is not here"
+        lasting.append(path)
+        if (
+            change
+            and change.content == b""
+            and change.kind is EntryKind.FILE
+            and not (status.st_size or change.same_as)
+        ):
+            del changes[short]
+            observed.paths.pop(path, None)
+        elif change and change.kind is not EntryKind.APPENDED:
+            return f"replaced {shown(short)} while it had locked it"
+    try:
+        stack.enter_context(hold_file_locks(lasting, LOCK_S))
+    except OSError:
+        return f"could not lock {shown(observed.shorten(lasting[0]))} here"
+    return ""
 
 
 def _observe_now(query: CommitChanges) -> TaskObservations:

@@ -38,11 +38,13 @@ class CallEnd(NamedTuple):
     Attributes:
         has_raised: its exception will be its outcome, unless the caller's device can repeat it.
         is_abandoned: it will be repeated in any case.
-        has_locked: it has locked a file.
+        locked: see `CommitChanges`.
         shared_folders: see `TaskObservations`.
+        import_folders: those of its module path that only imports have listed.
     """
 
     has_raised: bool
     is_abandoned: bool
-    has_locked: bool
+    locked: list[bytes]
     shared_folders: list[bytes]
+    import_folders: list[str]

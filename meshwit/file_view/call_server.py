@@ -26,6 +26,7 @@ import msgspec
 
 import meshwit
 from meshwit.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
+from meshwit.file_view.exports import list_credentials
 from meshwit.file_view.mounted_view import MountedView, ViewShape, find_exempt
 from meshwit.file_view.queries import CommitChanges, ReportReads, ViewFaultError
 from meshwit.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
@@ -33,14 +34,13 @@ from meshwit.lazy import lazy_module
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.launching import LauncherLink, build_command
-from meshwit.workspace.entries import ContentPacker, Entries, EntryKind
-from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.entries import ContentPacker, Entries
+from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import shown
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 _blob_store = lazy_module("meshwit.peer.blobs.store")
-_exports = lazy_module("meshwit.file_view.exports")
 
 REPORTED_CALLS: Final = 2
 _MODULES: Final = b"/.meshwit-worker"
@@ -88,11 +88,13 @@ class _CallServer:
             return observed.fault
         if changes and end.is_abandoned:
             return ViewFault(ViewFaultKind.SPECIAL, f"wrote {shown(min(changes))}, and then failed")
+        for path in map(os.fsencode, end.import_folders):
+            if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
+                listing.use, listing.names = ListingUse.IMPORT, b""
         observed.shared_folders += end.shared_folders
-        replaced = [path for path, change in changes.items() if change.kind is not EntryKind.APPENDED]
-        coordinated = replaced if end.has_locked else list(map(observed.shorten, patched))
+        locked = [path for path in end.locked if path in observed.paths]  # and so not the device's own
         try:
-            self._link.ask(CommitChanges(changes, observed, self._worker, end.has_raised, coordinated))
+            self._link.ask(CommitChanges(changes, observed, self._worker, end.has_raised, locked, patched))
         except ViewFaultError as error:
             return error.fault
         return None
@@ -106,10 +108,11 @@ def _list_paths(python: ViewedPython) -> DevicePaths:
     own = map(os.fsencode, (python.blobs, python.scratch, python.pool_folder))
     paths = list_device_paths(python.caller.user, is_home=False).including([*own, *python.local_paths])
     bound = paths.bound | {_MODULES + b"/meshwit": os.fsencode(next(iter(meshwit.__path__)))}
-    if not (python.is_training and (home := python.variables.get("HOME"))):
+    if not python.is_training:
         return paths._replace(bound=bound)
     # A training cannot move to the caller's device for a credential, so it gets this device's.
-    stores = {os.fsencode(Path(home, name)): os.fsencode(Path.home() / name) for name in _exports.CREDENTIALS}
+    callers, devices = list_credentials(python.variables), list_credentials(os.environ)
+    stores = {os.fsencode(callers[name]): os.fsencode(devices[name]) for name in callers}
     present = {path: own for path, own in stores.items() if os.path.exists(own)}
     return DevicePaths(bound | present, (*paths.hidden, *stores))
 

@@ -9,7 +9,7 @@ import errno
 import itertools
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
@@ -69,6 +69,19 @@ CREDENTIALS: Final = (
     ".Xauthority",
 )
 """Relative to the home folder."""
+_MOVED_BY: Final = {
+    "XDG_CACHE_HOME": ".cache",
+    "XDG_CONFIG_HOME": ".config",
+    "XDG_DATA_HOME": ".local/share",
+    "AWS_SHARED_CREDENTIALS_FILE": ".aws",
+    "DOCKER_CONFIG": ".docker",
+    "GNUPGHOME": ".gnupg",
+    "GOOGLE_APPLICATION_CREDENTIALS": ".config/gcloud",
+    "HF_HOME": ".cache/huggingface",
+    "KUBECONFIG": ".kube",
+    "NETRC": ".netrc",
+    "XAUTHORITY": ".Xauthority",
+}
 _OF_SYSTEM: Final = ("/etc/shadow", "/etc/gshadow", "/etc/ssh", "/etc/ssl/private", "/etc/krb5.keytab", "/run/secrets")
 
 
@@ -77,14 +90,16 @@ class ExportedFiles:
 
     Args:
         folder: the job's, whose `.meshwitignore` applies. Raises ValueError or OSError if that is unreadable.
-        homes: the user's home folders.
+        variables: the caller's, which may move its credentials.
         own: meshwit's folders with keys.
     """
 
-    def __init__(self, folder: bytes, homes: Iterable[Path], own: Iterable[Path]) -> None:
+    def __init__(self, folder: bytes, variables: Mapping[str, str], own: Iterable[Path]) -> None:
         self._files, self._inside = CallerFiles(), join_path(folder, b"")
         self._is_ignored = FolderListing(Path(os.fsdecode(folder)), Audience.OWNER).is_ignored
-        stores = {home / name for home in homes for name in CREDENTIALS} | {*own, *map(Path, _OF_SYSTEM)}
+        usual = {"HOME": variables.get("HOME", "")}
+        stores = {path for given in (variables, usual, os.environ, {}) for path in list_credentials(given).values()}
+        stores |= {*own, *map(Path, _OF_SYSTEM)}
         linked = (child for store in stores if os.path.isdir(store) for child in _list_links(store))
         roots = {*KERNEL_FOLDERS, *(os.path.realpath(os.fsencode(store)) for store in (*stores, *linked))}
         self._private = tuple(root + b"/" for root in roots)
@@ -158,6 +173,16 @@ class ExportedFiles:
             raise describe_change(path)
         if self.is_private(path, is_folder=is_folder):
             raise ViewFaultError(ViewFaultKind.PRIVATE, f"needed {shown(path)}, which is private", path)
+
+
+def list_credentials(variables: Mapping[str, str]) -> dict[str, Path]:
+    """Where a process with these variables has each of the `CREDENTIALS`."""
+    found = {name: Path(variables.get("HOME") or Path.home(), name) for name in CREDENTIALS}
+    for variable, moved in _MOVED_BY.items():
+        for name in found if os.path.isabs(value := variables.get(variable, "")) else ():
+            if Path(name).is_relative_to(moved):
+                found[name] = Path(value, Path(name).relative_to(moved))
+    return found
 
 
 def _is_real(path: bytes) -> bool:

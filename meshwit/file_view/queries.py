@@ -109,7 +109,8 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     Attributes:
         process: its worker process.
         has_raised: then it counts only if the caller's device cannot repeat it.
-        coordinated: changes that processes on one device would make in turns, by means of a lock.
+        locked: the files that it has locked through Python.
+        patched: see `TaskOutcome`. Native code may have locked those.
         is_live: the changes are those of a running training, which is not validated.
     """
 
@@ -117,7 +118,8 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     observations: TaskObservations
     process: int
     has_raised: bool = False
-    coordinated: list[bytes] = []
+    locked: list[bytes] = []
+    patched: list[bytes] = []
     is_live: bool = False
 
 

@@ -91,8 +91,8 @@ def test_a_cached_model_with_the_hub_offline(both, desk):
     except OSError as reason:
         pytest.skip(f"the model is not available: {reason}")
     cached = os.path.dirname(os.path.dirname(snapshot))
-    shutil.copytree(cached, desk.home / ".cache/huggingface/hub" / os.path.basename(cached), symlinks=True)
-    desk.give()
+    shutil.copytree(cached, desk.caller.folder / "cache/huggingface/hub" / os.path.basename(cached), symlinks=True)
+    desk.give(desk.caller.folder / "cache")
     compare_calls(
         both,
         f"""

@@ -44,7 +44,8 @@ def ask_for(file, status_of=None):
 def test_attack_private_files_are_not_served(tmp_path):
     home, work = tmp_path / "home", tmp_path / "home" / "work"
     private = [
-        home / name for name in (".ssh/id", ".netrc", "dotfiles/key", "vault/aws/config", "mesh/key", "work/x/y")
+        home / name
+        for name in (".ssh/id", ".netrc", "dotfiles/key", "vault/aws/config", "mesh/key", "models/token", "work/x/y")
     ]
     for file in (*private, work / "public"):
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -57,7 +58,7 @@ def test_attack_private_files_are_not_served(tmp_path):
         "work/key": ".netrc",
     }.items():
         (home / link).symlink_to(home / target)
-    files = ExportedFiles(os.fsencode(work), [home], [home / "mesh"])
+    files = ExportedFiles(os.fsencode(work), {"HOME": str(home), "HF_HOME": str(home / "models")}, [home / "mesh"])
     detours = [ask_for(work / "door/id"), ask_for(work / "key", private[1]), ask_for(f"{work}/../.netrc")]
     detours += [ask_for(f"{home}//.netrc"), ask_for("/proc/self/environ"), ask_for(f"/proc/{os.getpid()}/environ")]
     listings = [ListNames(os.fsencode(folder)) for folder in (home / ".ssh", work / "door", work / "x")]

@@ -52,8 +52,7 @@ class _ServedJob:
 
     def __init__(self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path]) -> None:
         self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
-        homes = Path.home(), Path(variables.get("HOME") or Path.home())
-        self._files = ExportedFiles(self.folder, homes, [*own, undo_folder()])
+        self._files = ExportedFiles(self.folder, variables, [*own, undo_folder()])
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
         self.commits: CallCommits | None = None
 

@@ -12,6 +12,7 @@ import os
 import socket
 import sys
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,7 +26,8 @@ _launcher = lazy_module("meshwit.system.mounting.launcher")
 _observations = lazy_module("meshwit.workspace.observations")
 
 _LOCKS: Final = frozenset({"fcntl.flock", "fcntl.lockf"})
-_WATCHED: Final = _LOCKS | {"os.mkdir", "pickle.find_class", PROGRAM_FILE}
+_LISTINGS: Final = frozenset({"os.listdir", "os.scandir"})
+_WATCHED: Final = _LOCKS | _LISTINGS | {"os.mkdir", "pickle.find_class", PROGRAM_FILE}
 
 
 class OutdatedForeignFileError(ForeignFileError):
@@ -52,8 +54,10 @@ class ViewedCalls:
         self._channel.set_inheritable(False)
         os.close(flag)
         self._step: object = None
-        self._has_locked, self._refusal = False, ""
+        self._refusal = ""
+        self._locked: set[bytes] = set()
         self._shared_folders: list[str] = []
+        self._searched: set[str] = set()
         sys.addaudithook(self._audit)
 
     @classmethod
@@ -105,8 +109,10 @@ class ViewedCalls:
         if not self._flag[0]:
             return
         shared = [os.fsencode(os.path.realpath(folder)) for folder in self._shared_folders]
-        end = CallEnd(has_raised, is_abandoned, self._has_locked, shared)
-        self._has_locked, self._shared_folders = False, []
+        searched = set(map(os.path.realpath, self._searched))
+        imports = [folder for folder in map(_resolve, sys.path) if folder not in searched]
+        end = CallEnd(has_raised, is_abandoned, sorted(self._locked), shared, imports)
+        self._locked, self._shared_folders, self._searched = set(), [], set()
         if fault := self._ask("finish", tuple(end))[1]:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
@@ -123,13 +129,23 @@ class ViewedCalls:
         if event not in _WATCHED:
             return
         if event in _LOCKS:
-            self._has_locked = True
+            with contextlib.suppress(OSError):
+                self._locked.add(os.readlink(b"/proc/self/fd/%d" % arguments[0]).removesuffix(b" (deleted)"))
+        elif event in _LISTINGS:
+            is_import = "importlib" in str(sys._getframe(1).f_globals.get("__name__"))
+            if not (is_import or isinstance(arguments[0], int)):
+                self._searched.add(os.path.abspath(os.fsdecode(arguments[0] or ".")))
         elif event == "os.mkdir":
             if _accepts_existing_folder() and not isinstance(arguments[0], int):
                 self._shared_folders.append(os.path.abspath(os.fsdecode(arguments[0])))
         elif event == PROGRAM_FILE or (arguments in SHARED_STATE and _is_sent_by_program()):
             self._refusal = f"shares {arguments[0]} with its caller" if event == PROGRAM_FILE else SHARES
             raise ForeignFileError(self._refusal)
+
+
+@lru_cache(256)
+def _resolve(folder: object) -> str:
+    return os.path.realpath(folder) if isinstance(folder, str) else ""
 
 
 def _accepts_existing_folder() -> bool:
