@@ -183,7 +183,12 @@ class Settlement:
             is_trusted=is_home or is_served or (run.is_pinned and run.has_view),
             is_finished=not (reply.timed_out or reply.signal),
             replaceable=run.course.replaceable,
-            known=KnownUses(policy.files_with(FileUse.APPEND), policy.files_with(FileUse.FILL), run.patterns),
+            known=KnownUses(
+                appended=policy.files_with(FileUse.APPEND),
+                overwritten=policy.files_with(FileUse.OVERWRITE),
+                filled=policy.files_with(FileUse.FILL),
+                patterns=run.patterns,
+            ),
         )
 
     def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:

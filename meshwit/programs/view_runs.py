@@ -121,8 +121,15 @@ class _KeptView:
         return self._view
 
     def _run(self, program: RunningProgram, view: MountedView, job: _Job, link: PeerLink | None) -> RunReply:
+        faulted = threading.Event()
+
         def end_at_fault(kill: Callable[[], None]) -> None:
-            view.on_fault = lambda: threading.Thread(target=kill).start()  # killing takes requests
+            def end() -> None:
+                if not faulted.is_set():
+                    faulted.set()
+                    threading.Thread(target=kill).start()  # dying processes make requests too
+
+            view.on_fault = end
 
         reply = RunReply(device=program.host.name, proof=program.proof)
         with view.keeping_leftovers(program.request.job):
@@ -139,7 +146,9 @@ class _KeptView:
             send_quietly(link, ReportReads(read_blocks))
         if observed.fault and observed.fault.kind is ViewFaultKind.SERVING:
             self._discard()
-        return msgspec.structs.replace(reply, changes=changes, observations=observed)
+        return msgspec.structs.replace(
+            reply, changes=changes, observations=observed, signal=0 if faulted.is_set() else reply.signal
+        )
 
     def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView) -> ViewFault | None:
         if not view.is_served:

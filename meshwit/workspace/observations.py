@@ -147,13 +147,21 @@ class KnownUses(NamedTuple):
 
     Attributes:
         appended: files to which it appends the same, whether or not they are empty.
+        overwritten: files that it replaces with the same, whatever it finds there.
         filled: folders into which it writes, whoever made them.
         patterns: those of its command.
     """
 
     appended: Container[bytes] = ()
+    overwritten: Container[bytes] = ()
     filled: Container[bytes] = ()
     patterns: Iterable[bytes] = ()
+
+    def select(self, kind: EntryKind) -> Container[bytes]:
+        """The paths at which a change of this kind does not depend on what the attempt has found."""
+        return {EntryKind.APPENDED: self.appended, EntryKind.FILE: self.overwritten, EntryKind.FOLDER: self.filled}.get(
+            kind, ()
+        )
 
 
 class CurrentFiles(NamedTuple):
@@ -177,8 +185,9 @@ def find_outdated(
         status = now.status(path)
         if (status and status.version) != (seen.status and seen.status.version):
             short = observed.shorten(path)
-            is_shared = path in shared or short in known.filled
-            if not _is_harmless(path, seen, status, changes.get(short), is_shared, short in known.appended):
+            change = changes.get(short)
+            is_known = path in shared or (change is not None and short in known.select(change.kind))
+            if not _is_harmless(path, seen, status, change, is_known=is_known):
                 outdated.append(short)
     for path, listing in observed.listings.items():
         status = now.status(path)
@@ -190,7 +199,7 @@ def find_outdated(
 
 
 def _is_harmless(
-    path: bytes, seen: Observation, now: FileStatus | None, change: PathEntry | None, is_shared: bool, appends: bool
+    path: bytes, seen: Observation, now: FileStatus | None, change: PathEntry | None, *, is_known: bool
 ) -> bool:
     before, kind = seen.status, now and stat.S_IFMT(now.mode)
     if is_bytecode(path):
@@ -203,12 +212,15 @@ def _is_harmless(
         )
     fills_cache = before is None and b"/.cache/" in path + b"/"  # any run would have stored the same
     if change.kind is EntryKind.FOLDER:
-        return kind == stat.S_IFDIR and (before is not None or is_shared or fills_cache)
+        return kind == stat.S_IFDIR and (before is not None or is_known or fills_cache)
     if change.kind is EntryKind.APPENDED:
-        is_blind = seen.dependence is Dependence.NAME or (seen.dependence is Dependence.EMPTINESS and appends)
+        is_blind = seen.dependence is Dependence.NAME or (seen.dependence is Dependence.EMPTINESS and is_known)
         return is_blind and kind == stat.S_IFREG
     is_file = change.kind is EntryKind.FILE and kind in (stat.S_IFREG, None)
-    return is_file and (seen.dependence is Dependence.NAME or (fills_cache and now is not None and now.size > 0))
+    is_blind = seen.dependence is Dependence.NAME or (
+        seen.dependence is Dependence.STATUS and is_known and change.content is not None
+    )
+    return is_file and (is_blind or (fills_cache and now is not None and now.size > 0))
 
 
 def _find_relevant(observed: TaskObservations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:

@@ -128,7 +128,7 @@ class RepeatPolicy:
             self.counts[discard.reason] += 1
             return course._replace(may_view=False, cause=discard.detail)
         place = self._choose_place(course, discard, attempt)
-        if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed or _has_fault(attempt)):
+        if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed):
             return None  # it would stop halfway again, and there nothing could be undone
         lacks_program = discard.reason is DiscardReason.PROGRAM and device not in self._proven
         if lacks_program or discard.reason is DiscardReason.PROCESSOR:
@@ -211,10 +211,6 @@ class RepeatPolicy:
             self.start = self.start._replace(extra=self.start.extra.union(shared))
 
 
-def _has_fault(attempt: Attempt) -> bool:
-    return attempt.observations is not None and attempt.observations.fault is not None
-
-
 def _classify_use(path: bytes, earlier: Content | None, attempt: Attempt, approval: Approval) -> FileUse:
     change, read = attempt.changes.get(path), attempt.findings.read
     if observed := attempt.observations:
@@ -222,8 +218,8 @@ def _classify_use(path: bytes, earlier: Content | None, attempt: Attempt, approv
         if any(observed.lengthen(other).startswith(inside) for other in attempt.changes):
             listing = observed.listings.get(inside[:-1])
             return FileUse.UPDATE if listing and listing.use is not ListingUse.IMPORT else FileUse.FILL
-        if change and change.kind is EntryKind.APPENDED and change.content != earlier and not observed.was_read(path):
-            return FileUse.CREATE  # the first one may have written a header
+        if change and change.content != earlier and not observed.was_read(path):  # what it found has mattered
+            return FileUse.CREATE if change.kind is EntryKind.APPENDED else FileUse.UPDATE  # such as a header
     if path in approval.overwritten:
         return FileUse.OVERWRITE
     if change is None:

@@ -15,6 +15,7 @@ import pytest
 
 from tests.mesh.devices import Device, devices, open_mesh, wait_for
 from tests.netlab import require_netlab
+from tests.programs.hosts import FILE_MEANS
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = """
@@ -38,6 +39,8 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
     """Three devices: the first two are one person's, the third is nobody's."""
     require_netlab()
     with devices(3, tmp_path_factory.mktemp("own")) as (_, made):
+        for device in made:
+            device.variables |= FILE_MEANS
         open_mesh(made)
         made[0].tell("mine", "d1")
         made[1].tell("mine", "d0")

@@ -12,6 +12,8 @@ from pathlib import Path
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+FILE_MEANS = {"MESHWIT_FILE_VIEW": os.environ.get("MESHWIT_TEST_FILE_VIEW", "off")}
+"""These hosts use copies, as all but Linux must. `tests/file_view` has those with views."""
 
 
 @contextlib.contextmanager
@@ -19,6 +21,8 @@ def own_devices(count, folder, *options, prepare=lambda made: None):
     """Devices of one person. Only the first one sees `folder / "work"`."""
     (folder / "work").mkdir()
     with devices(count, folder) as (_, made):
+        for each in made:
+            each.variables |= FILE_MEANS
         for each in made[1:]:
             each.hidden = folder / "work"
             each.variables["PATH"] = PATH
@@ -59,7 +63,7 @@ class Shell:
     def start(self, line):
         beside = self.folder.parent
         alone = {"MESHWIT_HOME": f"{beside}/home", "XDG_CACHE_HOME": f"{beside}/cache", "PYTHONPATH": str(ROOT)}
-        environment = self.device.environment if self.device else os.environ | alone
+        environment = self.device.environment if self.device else os.environ | alone | FILE_MEANS
         environment |= {"PATH": PATH, "LC_ALL": "C"}
         arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
         popen = self.device.popen if self.device else subprocess.Popen

@@ -16,7 +16,7 @@ import pytest
 from meshwit.workspace import undo
 from tests.mesh.devices import ROOT
 from tests.netlab import require_netlab
-from tests.programs.hosts import PATH, separate_hosts
+from tests.programs.hosts import FILE_MEANS, PATH, separate_hosts
 from tests.released.releases import FOLDER, Release
 from tests.workspace import generated_jobs as jobs
 
@@ -85,7 +85,7 @@ def _differences(expected, found):
 @contextlib.contextmanager
 def one_device(folder, monkeypatch, code=ROOT):
     monkeypatch.setenv("MESHWIT_HOME", str(folder / "home"))
-    variables = {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONPATH": str(code)}
+    variables = {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONPATH": str(code), **FILE_MEANS}
     with contextlib.closing(Comparison(folder, os.environ | variables, here=True)) as comparison:
         yield comparison
 
