@@ -261,6 +261,8 @@ class ViewFilesystem:
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
         """See `FuseFilesystem`. The kernel also sets the time of a file that it has written."""
         found = self._nodes[node]
+        if found.is_retired and (size, mode) != (None, None):
+            raise refuse(errno.ESTALE)
         if size is not None:
             if not found.writers:
                 self._check_write(found)
@@ -329,6 +331,8 @@ class ViewFilesystem:
 
     def _open(self, node: ViewNode, flags: int) -> OpenedFile:
         access = flags & os.O_ACCMODE
+        if node.is_retired and (access != os.O_RDONLY or not node.handles):
+            raise refuse(errno.ESTALE)  # the kernel looks up its name again
         if flags & OPENED_TO_EXECUTE:
             self._require(node, MAY_ENTER)
             if node.name in _CHANGES_OWNERS:

@@ -90,6 +90,8 @@ class WriteLayer:
         if name in folder.children or not folder.origin:
             return folder.children.get(name)
         path = join_path(folder.origin, name)
+        if (held := self.held.get(path)) and held.content and not (held.writers or held.content.is_pending):
+            self._retire(self.held.pop(path))
         node = self.held.get(path) or self._find_callers(folder, path)
         if node is not None:
             node.parent, node.name = folder, name
@@ -116,6 +118,8 @@ class WriteLayer:
             if node not in self.changed_folders:
                 node.mode, node.size, node.modified_ns = status.mode, status.size, status.modified_ns
         elif node is None or node.status is None or node.status.version != status.version:
+            if node is not None:
+                node.is_retired = not node.is_folder
             node = self._unchanged[path] = ViewNode(next(self._numbers), status, path)
         node.is_system = is_system and (self.rules.is_root or not status.rights & MAY_WRITE)
         node.is_mounted = path in self._above_mounts or path in self.rules.mount_points
@@ -176,7 +180,7 @@ class WriteLayer:
         state = FileStatus(mode, len(target), time.time_ns(), disk=folder.disk, target=target)
         node = ViewNode(next(self._numbers), state)
         if stat.S_ISREG(mode):
-            self._add_content(node)
+            self._add_content(node).create()
         self.attach(folder, name, node)
         return node
 
@@ -222,6 +226,7 @@ class WriteLayer:
 
     def own(self, node: ViewNode) -> None:
         """Prepare a node for a change, after which it no longer stands for the caller's version."""
+        self.record.note_change()
         if node.is_folder:
             if node.origin:
                 self.changed_folders[node] = None
@@ -242,9 +247,16 @@ class WriteLayer:
         assert node.content is not None
         return node.content
 
-    def _add_content(self, node: ViewNode) -> None:
+    def _add_content(self, node: ViewNode) -> PrivateContent:
         node.content = PrivateContent(self._contents / str(node.number), node)
         self._written.add(node)
+        return node.content
+
+    def _retire(self, node: ViewNode) -> None:
+        node.is_retired = True
+        if node.content and node in self._written:
+            self._written.remove(node)
+            node.content.discard(is_open=node.handles > 0)
 
     def _set_child(self, folder: ViewNode, name: bytes, node: ViewNode | None) -> None:
         if node is None and not folder.origin:
@@ -316,12 +328,9 @@ class WriteLayer:
                     node.content.note_applied()
             else:
                 replaced.append(node)
-        for node in self._written.difference(self.held.values()):
-            assert node.content is not None
-            node.content.discard(is_open=node.handles > 0)
+                self._retire(node)
         for folder in self.changed_folders:
             folder.children = {}
-        self._written = {node for node in self.held.values() if node.content}
         self.changed_folders, self.vacated = {}, set()
         return replaced
 

@@ -28,6 +28,7 @@ class ViewNode:
         content: of a file that has been written.
         is_system: it is part of the system, which no task changes.
         is_mounted: a path of this device is mounted on it, or below it.
+        is_retired: its name now stands for another node, which the kernel may not know yet.
         has_new_attributes: its mode or time was set.
         links: its names in the layer.
         read_blocks: the blocks that the kernel has asked for.
@@ -41,6 +42,7 @@ class ViewNode:
         "handles",
         "has_new_attributes",
         "is_mounted",
+        "is_retired",
         "is_system",
         "links",
         "lookups",
@@ -65,7 +67,7 @@ class ViewNode:
         self.name = b""
         self.children: dict[bytes, ViewNode | None] = {}
         self.content: PrivateContent | None = None
-        self.is_system = self.is_mounted = self.has_new_attributes = False
+        self.is_system = self.is_mounted = self.is_retired = self.has_new_attributes = False
         self.lookups = self.handles = self.writers = self.appenders = 0
         self.links = 1
         self.read_blocks: set[int] = set()
@@ -99,6 +101,11 @@ class PrivateContent:
         self._origin, self._status = node.origin, node.status
         self._descriptor = -1
 
+    def create(self) -> None:
+        """Make the file, which is otherwise left until the first write."""
+        with self._opened():
+            pass
+
     def close(self) -> None:
         """Free the descriptor until the next use."""
         if self._descriptor >= 0:
@@ -109,8 +116,7 @@ class PrivateContent:
         """Remove the file. Handles that are open keep working."""
         with contextlib.suppress(ViewFaultError, OSError):
             if is_open:
-                with self._opened():
-                    pass
+                self.create()
             else:
                 self.close()
             self.file.unlink()

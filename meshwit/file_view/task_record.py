@@ -60,6 +60,10 @@ class TaskRecord:
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
 
+    def note_change(self) -> None:
+        """Note that the task has changed something, even without looking up a name."""
+        self._on_use()
+
     def see(self, path: bytes) -> FileStatus | None:
         """The status of a path, as the task first found it. Raises as `FileSource.status`."""
         if self.is_live:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import stat
@@ -23,6 +24,7 @@ from meshwit.workspace.entries import (
     CopyFindings,
     EntryKind,
     PathEntry,
+    open_content,
     read_end,
 )
 from meshwit.workspace.folder_listing import Audience
@@ -38,6 +40,7 @@ from meshwit.workspace.validation import (
 )
 
 NOT_APPLIED: Final = "its changes were not applied"
+_LINE_BYTES: Final = 4096
 _STDERR_BYTES: Final = 64 * 1024
 _REFUSED_BY_VIEW: Final = re.compile(
     rb"Operation not (permitted|supported)|Function not implemented|Inappropriate ioctl|ownership.*Invalid argument"
@@ -184,12 +187,24 @@ class Settlement:
             is_finished=not (reply.timed_out or reply.signal),
             replaceable=run.course.replaceable,
             known=KnownUses(
-                appended=policy.files_with(FileUse.APPEND),
+                appended=policy.files_with(FileUse.APPEND) if policy.allows_repeats else self._list_headless(reply),
                 overwritten=policy.files_with(FileUse.OVERWRITE),
                 filled=policy.files_with(FileUse.FILL),
                 patterns=run.patterns,
             ),
         )
+
+    def _list_headless(self, reply: RunReply) -> set[bytes]:
+        """Without a repeat: the appends that do not begin with the first line of their file, as a header would."""
+        found = set()
+        for path, change in reply.changes.items():
+            if change.kind is EntryKind.APPENDED and change.content is not None:
+                file = self._folder.folder / os.fsdecode(path)
+                with contextlib.suppress(OSError), open_content(change.content, self._folder.store) as added:
+                    if file.is_file():
+                        with file.open("rb") as present:
+                            found.update([path] if present.readline(_LINE_BYTES) != added.readline(_LINE_BYTES) else ())
+        return found
 
     def _describe(self, run: PreparedRun, reply: RunReply) -> Attempt:
         if reply.observations is not None:

@@ -104,7 +104,7 @@ def test_all_ranks_find_the_same_files_or_a_message_names_those_left_out(elsewhe
     elsewhere("echo > 'my shards/small'; truncate -s 2G huge; ln -s /usr outside")
     done = elsewhere("meshwit train t.py")
     assert done.stdout == elsewhere("python t.py").stdout * 2
-    assert "other devices do not get huge, outside:" in done.stderr
+    assert "d1 will not get huge, outside:" in done.stderr
 
 
 WAITING = """
