@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
+import threading
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.blob import BlobSource
 from meshwit.file_view.caller_files import CallerFiles
@@ -16,7 +20,6 @@ from meshwit.workspace.destination import AppliedAttempt, Destination
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import parents, shown, status_of
-from meshwit.workspace.snapshots import FOLDER_LOCK
 from meshwit.workspace.validation import Attempt, Discard, DiscardReason
 
 LOCK_S: Final = 10.0
@@ -27,7 +30,7 @@ class CallCommits:
     """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking."""
 
     def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
-        self._folder, self._log = folder, AttemptLog(job)
+        self._folder, self._log, self._lock = folder, AttemptLog(job), threading.Lock()
         self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
         self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
 
@@ -41,7 +44,7 @@ class CallCommits:
         query.observations.folder = self._folder
         with contextlib.ExitStack() as stack:
             obstacle = _take_locks(query, stack) if query.changes else ""
-            stack.enter_context(FOLDER_LOCK)
+            stack.enter_context(self._lock)
             observed = _observe_now(query) if query.is_live else query.observations
             attempt = Attempt.in_view(query.changes, observed)
             attempt = attempt._replace(replaceable=query.changes, keeps_conflicts=query.is_live)

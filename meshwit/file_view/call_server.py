@@ -25,6 +25,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 import meshwit
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
 from meshwit.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
 from meshwit.file_view.exports import list_credentials
 from meshwit.file_view.mounted_view import MountedView, ViewShape, find_exempt
@@ -37,8 +40,6 @@ from meshwit.system.mounting.launching import LauncherLink, build_command
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import shown
-
-assert sys.platform == "linux" or not TYPE_CHECKING
 
 _blob_store = lazy_module("meshwit.peer.blobs.store")
 

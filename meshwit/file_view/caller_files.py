@@ -7,7 +7,10 @@ import os
 import stat
 import sys
 import time
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Protocol
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import (
@@ -21,13 +24,9 @@ from meshwit.workspace.observations import (
 )
 from meshwit.workspace.paths import shown
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
 TICK_NS: Final = 12 * 10**6
 """Two changes within this time can leave a file with the same times. Some disks store only whole seconds."""
 _COARSE_TICK_NS: Final = 2 * 10**9
-assert sys.platform == "linux" or not TYPE_CHECKING
 
 
 class FileSource(Protocol):

@@ -9,14 +9,18 @@ import errno
 import itertools
 import os
 import stat
+import sys
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.caller_files import CallerFiles, describe_change
 from meshwit.file_view.queries import (
     BLOCK_BYTES,
+    PRIVATE_LINK,
     ExaminePaths,
     FileBlocks,
     ListNames,
@@ -151,9 +155,11 @@ class ExportedFiles:
         if path.startswith(tuple(folder + b"/" for folder in KERNEL_FOLDERS)):
             return None
         try:
-            return self._files.status(path)
+            status = self._files.status(path)
         except OSError as reason:
             return reason.errno or errno.EIO
+        is_link = status is not None and stat.S_ISLNK(status.mode)  # its target would be served under its own name
+        return PRIVATE_LINK if is_link and self.is_private(path, is_folder=os.path.isdir(path)) else status
 
     def _list(self, query: ListNames) -> ViewAnswer:
         self._check(query.path, is_folder=True)

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+assert sys.platform == "linux" or not TYPE_CHECKING
+
 from meshwit.file_view.layer import WriteLayer, refuse
 from meshwit.file_view.nodes import ViewNode
 from meshwit.file_view.queries import BLOCK_BYTES, ViewFaultError, count_blocks, join_path
@@ -33,8 +35,6 @@ from meshwit.workspace.observations import (
     ViewFaultKind,
 )
 from meshwit.workspace.paths import is_bytecode, shown
-
-assert sys.platform == "linux" or not TYPE_CHECKING
 
 ENTRY_S: Final = 1
 """After this time the kernel looks up a name again, which shows that a task is waiting for a change."""
@@ -137,7 +137,10 @@ class ViewFilesystem:
         self._check_change(folder, name)
         if self._layer.find(folder, name) is not None:
             raise refuse(errno.EEXIST)
-        self._layer.record.note_creation(join_path(self._layer.locate(folder), name), mode, self.thread)
+        path = join_path(self._layer.locate(folder), name)
+        if mode & 0o7000 & ~(folder.mode & stat.S_ISGID):
+            raise ViewFaultError(ViewFaultKind.SPECIAL, f"gave {shown(path)} a special mode")
+        self._layer.record.note_creation(path, mode, self.thread)
         return self._layer.make(folder, name, mode, target)
 
     def _depend_on_absence(self, folder: ViewNode, name: bytes) -> None:
@@ -198,7 +201,7 @@ class ViewFilesystem:
         elif flags:
             self._depend_on_absence(new_parent, new_name)
         if node.is_folder:
-            self._layer.take_over(node)
+            self._layer.take_over(node, new_parent)
         elif node.content:
             node.content.make_whole(self._layer.source)
         self._layer.detach(parent, name, node)
@@ -278,7 +281,8 @@ class ViewFilesystem:
             if not found.content:
                 self._check_attributes(found, IS_OWN | MAY_WRITE)
                 self._layer.own(found)
-            found.modified_ns, found.has_new_attributes = modified_ns, found.has_new_attributes or not found.writers
+            found.has_new_attributes |= not (found.writers and self._layer.record.is_recent(modified_ns))
+            found.modified_ns = modified_ns
         if not found.writers:
             if found.content and not found.handles:
                 found.content.close()

@@ -7,10 +7,13 @@ import errno
 import itertools
 import os
 import stat
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.caller_files import FileSource, describe_change
 from meshwit.file_view.nodes import PrivateContent, ViewNode
@@ -177,6 +180,7 @@ class WriteLayer:
 
     def make(self, folder: ViewNode, name: bytes, mode: int, target: bytes = b"") -> ViewNode:
         """Add a new node."""
+        mode |= folder.mode & stat.S_ISGID if stat.S_ISDIR(mode) else 0
         state = FileStatus(mode, len(target), time.time_ns(), disk=folder.disk, target=target)
         node = ViewNode(next(self._numbers), state)
         if stat.S_ISREG(mode):
@@ -205,21 +209,25 @@ class WriteLayer:
             node.content.discard(is_open=node.handles > 0)
             self._written.discard(node)
 
-    def take_over(self, folder: ViewNode) -> None:
-        """Make all that is below a folder part of the layer, so that it can be moved."""
-        waiting, count = [folder], 0
+    def take_over(self, folder: ViewNode, new_parent: ViewNode) -> None:
+        """Make all that is below a folder part of the layer, so that it can be moved. An error changes nothing."""
+        waiting, contents = [folder], dict[ViewNode, dict[bytes, ViewNode]]()
+        count, inherited = 0, new_parent.mode & stat.S_ISGID
         for node in waiting:
             names = self.list_names(node, None)
-            if (count := count + len(names)) > MOVED_ENTRIES_MAX or node.is_mounted:
-                raise ViewFaultError(ViewFaultKind.SPECIAL, f"moved the large folder {shown(self.locate(folder))}")
-            found = {name: self.find(node, name) for name in names}
-            children = {name: child for name, child in found.items() if child is not None}
-            for name, child in children.items():
-                if child.is_folder:
-                    waiting.append(child)
-                elif node.origin and child.origin == join_path(node.origin, name):
-                    self._vacate(child)
+            count += len(names)
+            if count > MOVED_ENTRIES_MAX or node.is_mounted or node.mode & 0o7000 != inherited:
+                kind = "large" if count > MOVED_ENTRIES_MAX else "special"
+                raise ViewFaultError(ViewFaultKind.SPECIAL, f"moved the {kind} folder {shown(self.locate(node))}")
+            contents[node] = {name: child for name in names if (child := self.find(node, name))}
+            waiting += [child for child in contents[node].values() if child.is_folder]
+            for child in contents[node].values():
+                _check_ordinary(child)
+        for node, children in contents.items():
             node.children = dict(children)
+            for name, child in children.items():
+                if node.origin and not child.is_folder and child.origin == join_path(node.origin, name):
+                    self._vacate(child)
         for node in waiting:
             if node.origin:
                 self._vacate(node)
@@ -269,8 +277,7 @@ class WriteLayer:
     def _vacate(self, node: ViewNode) -> None:
         if stat.S_ISSOCK(node.mode) and self.held.pop(node.origin, None) is node:
             return
-        if not (node.is_folder or stat.S_ISREG(node.mode) or stat.S_ISLNK(node.mode)):
-            raise ViewFaultError(ViewFaultKind.SPECIAL, f"removed the special file {shown(node.origin)}")
+        _check_ordinary(node)
         self.vacated.add(node.origin)
         if self._unchanged.get(node.origin) is node:
             del self._unchanged[node.origin]
@@ -347,6 +354,11 @@ class WriteLayer:
                 del self.system_paths[path]
                 changed.append((folder, os.path.basename(path)))
         return changed
+
+
+def _check_ordinary(node: ViewNode) -> None:
+    if node.status and not (node.is_folder or stat.S_ISREG(node.mode) or stat.S_ISLNK(node.mode)):
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"moved or removed the special file {shown(node.origin)}")
 
 
 def refuse(code: int) -> OSError:

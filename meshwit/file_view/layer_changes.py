@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import stat
+import sys
 import time
 from collections.abc import Container
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.layer import WriteLayer
 from meshwit.file_view.nodes import PrivateContent, ViewNode
 from meshwit.file_view.queries import ViewFaultError
+from meshwit.file_view.task_record import TaskRecord
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.observations import IS_OWN, Dependence, ViewFaultKind
+from meshwit.workspace.observations import IS_OWN, Dependence, FileStatus, ViewFaultKind
 from meshwit.workspace.paths import shown
 
-_CLOCK_LAG_NS: Final = 20 * 10**6
-"""The kernel dates files by a coarse clock."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -48,9 +50,11 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return None if node.origin == path else PathEntry(EntryKind.LINK, node.target)
     if not (node.is_folder or stat.S_ISREG(node.mode)):
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the special file {shown(path)}")
-    entry = _describe_attributes(node, layer.record.began_ns)
+    entry = _describe_attributes(node, layer.record)
     if node.is_folder:
         return entry
+    if node.status and node.status.names > 1 and (node.content or node.has_new_attributes):
+        _check_other_names(layer.record, node.origin, node.status)
     if (content := node.content) is None or (node.status and content.appended_from == node.size == node.status.size):
         is_same = node.status and (node.mode, node.modified_ns) == (node.status.mode, node.status.modified_ns)
         return None if is_same and node.origin == path else msgspec.structs.replace(entry, source=node.origin)
@@ -76,18 +80,24 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
     return msgspec.structs.replace(entry, content=whole, source=path if node.origin == path else b"")
 
 
+def _check_other_names(record: TaskRecord, path: bytes, status: FileStatus) -> None:
+    """Each name of a file has its own node, so a change through one does not show through another."""
+    for other, seen in record.observed.paths.items():
+        if other != path and seen.status and (seen.status.disk, seen.status.inode) == (status.disk, status.inode):
+            raise ViewFaultError(ViewFaultKind.SPECIAL, f"changed {shown(path)}, and used its hard link {shown(other)}")
+
+
 def _describe_link(node: ViewNode, path: bytes, original: bytes) -> PathEntry:
     if not stat.S_ISREG(node.mode) or (node.origin and node.content):
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the hard link {shown(path)}")
     return PathEntry(EntryKind.FILE, is_file=bool(node.origin), same_as=original)
 
 
-def _describe_attributes(node: ViewNode, began_ns: int) -> PathEntry:
+def _describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
     kind, content = (EntryKind.FOLDER, b"") if node.is_folder else (EntryKind.FILE, None)
-    age_ns = time.time_ns() - node.modified_ns
     is_kept = node.status is not None and node.status.modified_ns == node.modified_ns
-    if not is_kept and age_ns >= 0 and node.modified_ns >= began_ns - _CLOCK_LAG_NS:
-        return PathEntry(kind, content, node.mode & 0o777, age_ns=age_ns)
+    if not is_kept and record.is_recent(node.modified_ns):
+        return PathEntry(kind, content, node.mode & 0o777, age_ns=max(0, time.time_ns() - node.modified_ns))
     return PathEntry(kind, content, node.mode & 0o777, modified_ns=node.modified_ns or 1)
 
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+import sys
 import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.caller_files import FileSource
 from meshwit.file_view.filesystem import ViewFilesystem

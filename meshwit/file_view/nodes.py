@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+assert sys.platform == "linux" or not TYPE_CHECKING
+
 from meshwit.file_view.caller_files import FileSource, describe_change
 from meshwit.file_view.queries import ViewFaultError
 from meshwit.workspace.observations import IS_OWN, FileStatus, ViewFaultKind
-
-assert sys.platform == "linux" or not TYPE_CHECKING
 
 _CHUNK_BYTES: Final = 1 << 20
 

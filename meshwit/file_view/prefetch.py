@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import sys
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.exports import ExportedFiles
 from meshwit.file_view.queries import BLOCK_BYTES, FileBlocks, count_blocks

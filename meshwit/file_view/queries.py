@@ -11,6 +11,8 @@ from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFau
 
 BLOCK_BYTES: Final = 128 * 1024
 """The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
+PRIVATE_LINK: Final = -1
+"""In place of an errno."""
 
 
 class ViewFaultError(Exception):

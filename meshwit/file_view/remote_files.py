@@ -9,20 +9,24 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 import msgspec
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.block_cache import BlockCache, name_version
 from meshwit.file_view.exports import ENTRIES_MAX
 from meshwit.file_view.queries import (
     BLOCK_BYTES,
+    PRIVATE_LINK,
     ExaminePaths,
     FileBlocks,
     FolderNames,
@@ -36,6 +40,7 @@ from meshwit.file_view.queries import (
 )
 from meshwit.file_view.support import ViewAccess
 from meshwit.workspace.observations import FileStatus, ViewFaultKind
+from meshwit.workspace.paths import shown
 
 FIRST_ENTRIES_MAX: Final = 500
 """A folder with more entries is not fetched whole for a single lookup."""
@@ -158,6 +163,8 @@ class RemoteFiles:
             if path not in self._statuses and folder not in self._complete:
                 self._examine(path, folder)
             found = self._statuses.get(path)
+        if found == PRIVATE_LINK:
+            raise ViewFaultError(ViewFaultKind.PRIVATE, f"needed {shown(path)}, which is private", path)
         if isinstance(found, int):
             raise OSError(found, os.strerror(found))
         return found

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -16,6 +16,8 @@ _launching = lazy_module("meshwit.system.mounting.launching")
 FILE_VIEW: Final = "file_view"
 """A capability. A peer that has it, even as false, can serve its files."""
 OBSTACLE: Final = "file_view.obstacle"
+LOCAL_PATHS: Final = "paths.local"
+"""The capability of a peer that runs a job with local paths only if its device has them."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
 TURNED_OFF: Final = f"{SWITCH_VARIABLE} is off"
@@ -70,9 +72,9 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 def view_capabilities() -> dict[str, object]:
     """Those of this device. The first call takes some hundredths of a second."""
     if SYSTEM.name != "linux":
-        return {}
+        return {LOCAL_PATHS: True}
     obstacle = _launching.find_obstacle() if is_wanted(os.environ) else TURNED_OFF
-    return {FILE_VIEW: False, OBSTACLE: obstacle} if obstacle else {FILE_VIEW: True}
+    return {LOCAL_PATHS: True, FILE_VIEW: not obstacle} | ({OBSTACLE: obstacle} if obstacle else {})
 
 
 def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:
@@ -89,6 +91,12 @@ def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:
 def require_view(arch: str) -> str:
     """The requirement for the devices that use a view for such a caller."""
     return f"mine and {FILE_VIEW} and arch == {arch!r}"
+
+
+def require_local_paths(paths: Sequence[bytes]) -> str:
+    """The requirement for a job with these local paths, if any. Devices check for themselves whether they have them."""
+    is_here = all(map(os.path.exists, paths))
+    return f"mine and {LOCAL_PATHS}{'' if is_here else ' and not home'}" if paths else ""
 
 
 def resolve_local_paths(paths: Iterable[str | os.PathLike[str]]) -> tuple[bytes, ...]:

@@ -6,10 +6,13 @@ import contextlib
 import os
 import re
 import stat
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.caller_files import FileSource, describe_change
 from meshwit.file_view.queries import FolderNames
@@ -27,6 +30,7 @@ from meshwit.workspace.paths import is_bytecode
 POLLING_LOOKUPS: Final = 5
 """A task that looks up one name this often may be waiting for it to change."""
 POLL_S_MIN, POLL_S_MAX = 0.2, 5.0
+_CLOCK_LAG_NS: Final = 20 * 10**6
 _SHELL: Final = re.compile(rb"(ba|da|a|z|k|mk)?sh")
 _PYTHON: Final = re.compile(rb"(python|pypy)[\d.]*t?")
 _LISTS_ALL: Final = frozenset({b"du", b"find", b"ls", b"rsync", b"tar", b"tree", b"zip"})
@@ -60,6 +64,10 @@ class TaskRecord:
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
 
+    def is_recent(self, time_ns: int) -> bool:
+        """Whether a file's time is one at which this task was running. The kernel dates files by a coarse clock."""
+        return self.began_ns - _CLOCK_LAG_NS <= time_ns <= time.time_ns()
+
     def note_change(self) -> None:
         """Note that the task has changed something, even without looking up a name."""
         self._on_use()
@@ -82,9 +90,7 @@ class TaskRecord:
             seen.dependence = Dependence.STATUS
         if count >= POLLING_LOOKUPS and self._is_poll_due(path) and not is_bytecode(path):
             now = self._source.status(path, is_fresh=True)
-            if seen.status is None:
-                seen.status = now
-            elif seen.dependence >= Dependence.STATUS and (now and now.version) != seen.status.version:
+            if seen.dependence >= Dependence.STATUS and (now and now.version) != (seen.status and seen.status.version):
                 raise describe_change(path)
 
     def _is_poll_due(self, path: bytes) -> bool:

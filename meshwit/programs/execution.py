@@ -11,7 +11,7 @@ import os
 from collections.abc import Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -38,10 +38,7 @@ from meshwit.workspace.parent_folders import Lineage
 from meshwit.workspace.snapshots import NotPortableError
 from meshwit.workspace.validation import Attempt, check_findings
 
-if TYPE_CHECKING:
-    from meshwit.programs import view_runs
-else:
-    view_runs = lazy_module("meshwit.programs.view_runs")
+_view_runs = lazy_module("meshwit.programs.view_runs")  # it exists only on Linux
 
 NESTING_VARIABLE: Final = "MESHWIT_RUN_NESTING"
 """A run that holds a folder's lock may start a job there, whose runs need another lock."""
@@ -82,12 +79,13 @@ class _Execution:
         try:
             if not is_wanted(os.environ):
                 raise NoViewError(TURNED_OFF)
-            return view_runs.run_in_view(self._program, self._home if self._host.is_home else None)
+            reply: RunReply = _view_runs.run_in_view(self._program, self._home if self._host.is_home else None)
+            return reply
         except NoViewError as reason:
             if request.view.is_required:
                 raise OSError(f"it cannot mount a file view: {reason}") from None
             if self._host.view_access and not self._host.is_home:
-                view_runs.fetch_skipped(self._host, self._blobs)
+                _view_runs.fetch_skipped(self._host, self._blobs)
             return msgspec.structs.replace(self._perform_without_view(), why_no_view=str(reason))
 
     def _perform_without_view(self) -> RunReply:

@@ -196,7 +196,7 @@ class Settlement:
 
     def _list_headless(self, reply: RunReply) -> set[bytes]:
         """Without a repeat: the appends that do not begin with the first line of their file, as a header would."""
-        found = set()
+        found: set[bytes] = set()
         for path, change in reply.changes.items():
             if change.kind is EntryKind.APPENDED and change.content is not None:
                 file = self._folder.folder / os.fsdecode(path)

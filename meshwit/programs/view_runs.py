@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+assert sys.platform == "linux" or not TYPE_CHECKING
+
 from meshwit.bench.capabilities import find_arch
 from meshwit.blob import Blob
 from meshwit.file_view.caller_files import CallerFiles
@@ -32,8 +34,6 @@ from meshwit.system.mounting.device_paths import list_device_paths, list_instruc
 from meshwit.system.mounting.launching import LauncherLink, describe_obstacle
 from meshwit.workspace.entries import Content
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
-
-assert sys.platform == "linux" or not TYPE_CHECKING
 
 IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0
@@ -144,7 +144,7 @@ class _KeptView:
             changes, observed, read_blocks, _ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
-        if observed.fault and observed.fault.kind is ViewFaultKind.SERVING:
+        if observed.fault and observed.fault.kind not in (ViewFaultKind.CHANGED, ViewFaultKind.PRIVATE):
             self._discard()
         return msgspec.structs.replace(
             reply, changes=changes, observations=observed, signal=0 if faulted.is_set() else reply.signal

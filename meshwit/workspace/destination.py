@@ -153,7 +153,11 @@ class Destination:
     ) -> AppliedAttempt | Discard:
         if discard := _check_observations(attempt):
             return discard
-        current = {path: self._look_up(path, attempt) for path in attempt.paths}
+        current: dict[bytes, CurrentPath] = {}
+        for path in sorted(attempt.paths):
+            above = (parent for parent in parents(path) if parent in attempt.changes)
+            is_new = any(current[parent].entry.kind is not EntryKind.FOLDER for parent in above)  # such as a link
+            current[path] = CurrentPath() if is_new else self._look_up(path, attempt)
         if isinstance(verdict := validate(attempt, current), Discard):
             return verdict
         plan = _TransactionPlan(self._folder, journal, attempt, current, label)

@@ -210,9 +210,8 @@ def _is_harmless(
             and before is not None
             and stat.S_IFMT(before.mode) == kind != stat.S_IFLNK
         )
-    fills_cache = before is None and b"/.cache/" in path + b"/"  # any run would have stored the same
     if change.kind is EntryKind.FOLDER:
-        return kind == stat.S_IFDIR and (before is not None or is_known or fills_cache)
+        return kind == stat.S_IFDIR and (before is not None or is_known or b"/.cache/" in path + b"/")
     if change.kind is EntryKind.APPENDED:
         is_blind = seen.dependence is Dependence.NAME or (seen.dependence is Dependence.EMPTINESS and is_known)
         return is_blind and kind == stat.S_IFREG
@@ -220,7 +219,7 @@ def _is_harmless(
     is_blind = seen.dependence is Dependence.NAME or (
         seen.dependence is Dependence.STATUS and is_known and change.content is not None
     )
-    return is_file and (is_blind or (fills_cache and now is not None and now.size > 0))
+    return is_file and is_blind
 
 
 def _find_relevant(observed: TaskObservations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from meshwit.file_view.queries import (
+    PRIVATE_LINK,
     DescribeCaller,
     ExaminePaths,
     FileBlocks,
@@ -50,7 +51,7 @@ def test_attack_private_files_are_not_served(tmp_path):
     for file in (*private, work / "public"):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text("secret" if file in private else "public")
-    (work / ".meshwitignore").write_text("x/\n")
+    (work / ".meshwitignore").write_text("x/\n/y\n")
     for link, target in {
         ".ssh/linked": "dotfiles/key",
         ".aws": "vault/aws",
@@ -67,6 +68,8 @@ def test_attack_private_files_are_not_served(tmp_path):
             files.answer(query)
     for folder in (home / ".ssh", work / "door"):
         assert not files.answer(ExaminePaths([], os.fsencode(folder), 100)).statuses
+    (work / "y").symlink_to(home / "elsewhere")
+    assert list(files.answer(ExaminePaths([os.fsencode(work / "y")])).statuses.values()) == [PRIVATE_LINK]
     assert files.answer(ask_for(work / "public")).data == b"public"
 
 

@@ -29,7 +29,7 @@ from meshwit.client.view_offer import choose_terms, list_copying
 from meshwit.client.working_alone import in_task
 from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
-from meshwit.file_view.support import OBSTACLE, CallerView, require_view
+from meshwit.file_view.support import OBSTACLE, CallerView, require_local_paths, require_view
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
@@ -230,8 +230,7 @@ class RunStreams:
             installed = other_way and f"{other_way} or ({require_view(terms.arch)})"
             view = CallerView(terms, os.fsencode(self.folder.folder), has_copies=has_copies)
             calling = msgspec.structs.replace(calling, view=view)
-        has_data = "" if all(map(os.path.exists, local_paths)) else "not home"
-        parts = requires, devices, installed, has_data, "mine" if self._is_private else ""
+        parts = requires, devices, installed, require_local_paths(local_paths), "mine" if self._is_private else ""
         asked = job_messages.OpenStream(
             activity=ACTIVITY,
             requires=" and ".join(f"({part})" for part in parts if part),

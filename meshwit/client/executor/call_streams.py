@@ -31,6 +31,7 @@ from meshwit.client.working_alone import in_task, warn_unusable_members, warn_wo
 from meshwit.codec import CodecError
 from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import DeclaredNeeds
+from meshwit.file_view.support import require_local_paths
 from meshwit.lazy import lazy_module
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -55,6 +56,7 @@ from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling_errors import annotate_pickling_error
 from meshwit.pycall.routing import CallPattern, CallRoute, PoolFeatures, choose_route, import_name
 from meshwit.pycall.shared_arrays import SharedArrays
+from meshwit.pycall.worker.file_guard import USES
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 
 NO_PICKLE: Final = (
@@ -427,8 +429,7 @@ class CallStreams:
                 calling=calling, **needs.resources.keywords(),
             )  # fmt: skip
         taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
-        has_data = self.local_paths and ("mine" if all(map(os.path.exists, self.local_paths)) else "mine and not home")
-        parts = needs.requires, form.needs, taken.requirement, has_data
+        parts = needs.requires, form.needs, taken.requirement, require_local_paths(self.local_paths)
         requires = " and ".join(f"({part})" for part in parts if part)
         asked = OpenStream(
             activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
@@ -475,6 +476,9 @@ class CallStreams:
         """The exception of a task that failed; an initializer that fails breaks the executor."""
         if fault.pickled:
             return exception_of(*loaded(fault.pickled, ()))
+        if fault.message.startswith(USES) and os.path.isabs(fault.message.removeprefix(USES).strip()):
+            remedy = "for data that the workers have themselves, pass its folder to `Executor` in `local`"
+            fault = msgspec.structs.replace(fault, message=f"{fault.message}; {remedy}")
         if self._initializer is None or fault.kind != "unloadable":
             return task_error(fault)
         if not self._broken:

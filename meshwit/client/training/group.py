@@ -148,6 +148,8 @@ class _Attempt:
     def run(self, members: Sequence[_Member], logs: Path, restart: int) -> set[str]:
         """Run the group; returns the devices that were lost. Raises TrainingError."""
         shares = ", ".join(f"{each.processes} on {each.device.name}" for each in members)
+        if viewing := ", ".join(member.device.name for member in members if member.endpoint.has_view):
+            shares += f"; with a file view on {viewing}"
         self._report(f"{'restarting' if restart else 'starting'} the processes: {shares}")
         copying = [member.device.name for member in members if not (member.device.me or member.endpoint.has_view)]
         files, left_out = self._script.files(is_restart=restart > 0) if copying else ([], [])

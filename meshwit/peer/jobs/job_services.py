@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.codec import Buffer
-from meshwit.file_view.support import ViewAccess
+from meshwit.file_view.support import FILE_VIEW, ViewAccess
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.job_device import JobDevice
@@ -29,7 +29,7 @@ from meshwit.peer.remote_jobs.client import RemoteJobsClient
 from meshwit.peer.worker.worker_service import WorkerService
 
 if TYPE_CHECKING:
-    from meshwit.peer.jobs import environment_service, folder_service, replicated_jobs, served_views, view_service
+    from meshwit.peer.jobs import environment_service, folder_service, replicated_jobs
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
     from meshwit.peer.replication import replication_service
     from meshwit.peer.replication.replication_service import ReplicationService
@@ -37,10 +37,11 @@ if TYPE_CHECKING:
 else:  # a peer in no mesh stores no jobs
     environment_service = lazy_module("meshwit.peer.jobs.environment_service")
     folder_service = lazy_module("meshwit.peer.jobs.folder_service")
-    served_views = lazy_module("meshwit.peer.jobs.served_views")
-    view_service = lazy_module("meshwit.peer.jobs.view_service")
     replicated_jobs = lazy_module("meshwit.peer.jobs.replicated_jobs")
     replication_service = lazy_module("meshwit.peer.replication.replication_service")
+
+_served_views = lazy_module("meshwit.peer.jobs.served_views")  # these two exist only on Linux
+_view_services = lazy_module("meshwit.peer.jobs.view_service")
 
 
 class ServiceTypes(NamedTuple):
@@ -106,10 +107,11 @@ class JobServices:
         self._folders: folder_service.FolderService | None = None
         self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
         self.router.on_folder_message = lambda *message: self._folder_service().received(*message)
-        self._views: view_service.ViewService | None = None
+        self._views: Any = None
         self.worker_service.view_access = self._open_view_access
         self.worker_service.capabilities = device.capabilities or {}
-        self.router.on_view_message = lambda *message: self._view_service().received(*message)
+        if FILE_VIEW in self.worker_service.capabilities:
+            self.router.on_view_message = lambda *message: self._view_service().received(*message)
         self._environments: environment_service.EnvironmentService | None = None
         self.worker_service.environments.source = self._environment_service if device.environments_bytes else None
         self.router.on_package_message = lambda *message: self._environment_service().received(*message)
@@ -134,13 +136,14 @@ class JobServices:
 
     def _open_view_access(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess | None:
         is_alone = leader == self.me and not self._device.linked_peers()
-        return None if is_alone else self._view_service().access_for(step, leader, tenant)
+        access: ViewAccess | None = None if is_alone else self._view_service().access_for(step, leader, tenant)
+        return access
 
-    def _view_service(self) -> view_service.ViewService:
+    def _view_service(self) -> Any:
         device, fetch = self._device, self.blobs.fetch
         if self._views is None:
-            served = served_views.ServedViews(device, self.leader_service, self.worker_service, self._mesh.is_own)
-            self._views = view_service.ViewService(self.say, self.worker_service, served, fetch)
+            served = _served_views.ServedViews(device, self.leader_service, self.worker_service, self._mesh.is_own)
+            self._views = _view_services.ViewService(self.say, self.worker_service, served, fetch)
         return self._views
 
     def _name_of(self, peer: PeerId) -> str:

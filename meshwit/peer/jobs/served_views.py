@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 import msgspec
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.call_commits import CallCommits
 from meshwit.file_view.exports import ExportedFiles

@@ -11,12 +11,15 @@ import contextlib
 import itertools
 import secrets
 import socket
+import sys
 from collections import deque
 from collections.abc import Coroutine, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
+
+assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.codec import Buffer
 from meshwit.file_view.block_cache import BlockCache, default_folder, name_version, read_limit

@@ -16,7 +16,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 ROOT_NODE: Final = 1
 OPENED_TO_EXECUTE: Final = 0x20
 """A flag of `open` that only the kernel sets."""
-RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
+RENAME_NOREPLACE: Final = 1
 EXPIRES_MINOR: Final = 38
 """From this version on, which is Linux 6.2, a name can expire while the pages of its file stay cached."""
 _WRITE_BYTES_MAX: Final = 1 << 20

@@ -16,9 +16,9 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from meshwit.system.mounting import launcher
-
 assert sys.platform == "linux" or not TYPE_CHECKING
+
+from meshwit.system.mounting import launcher
 
 PROBE_S: Final = 20.0
 RESTRICTION: Final = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")

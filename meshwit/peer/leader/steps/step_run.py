@@ -132,9 +132,9 @@ class StepRun:
         self.awaiting_count = 0
         """Results of lenders that await verification. They do not count as `done`."""
         self.is_complete = complete
-        self.builders: set[PeerId] = set()
         self.viewers: set[PeerId] = set()
         """The workers that can give its tasks a file view."""
+        self.builders: set[PeerId] = set()
         """Peers that may hand back a failed item while they build an environment for it."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()
