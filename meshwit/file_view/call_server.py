@@ -59,6 +59,8 @@ class _CallServer:
         source = RemoteFiles(python.device, self._link)
         publish = self._publish if python.is_training else None
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
+        if not python.is_training:
+            self.view.guard_local_services(self._link.ask)
         self.view.on_use = self._raise_flag
         self._raise_flag()
 

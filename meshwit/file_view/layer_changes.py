@@ -20,6 +20,8 @@ from meshwit.workspace.entries import ABSENT_ENTRY, Content, ContentPacker, Entr
 from meshwit.workspace.observations import IS_OWN, Dependence, FileStatus, ViewFaultKind
 from meshwit.workspace.paths import shown
 
+HOLE_BYTES_MAX: Final = 32 * 10**6
+"""Sending a file fills its holes."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -74,6 +76,8 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
     content.make_whole(layer.source)
     content.resize(node.size)
     content.is_pending = False
+    if content.count_holes() > HOLE_BYTES_MAX:
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the sparse file {shown(path)}")
     if not node.handles:
         content.close()
     whole = packer.file(content.file, node.size)

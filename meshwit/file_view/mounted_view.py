@@ -20,12 +20,13 @@ from meshwit.file_view.filesystem import ViewFilesystem
 from meshwit.file_view.layer import LayerRules, WriteLayer
 from meshwit.file_view.layer_changes import collect_changes
 from meshwit.file_view.nodes import ViewNode
-from meshwit.file_view.queries import FileBlocks, ViewFaultError, join_path
+from meshwit.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
 from meshwit.file_view.task_record import TaskRecord
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.launching import LauncherLink
+from meshwit.system.mounting.local_services import answer_connects, find_listener
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.leftovers import WrittenNames, make_private_folder
@@ -179,6 +180,21 @@ class MountedView:
         """End the view's processes, and delete its files."""
         self._stack.close()
 
+    def guard_local_services(self, check: Callable[[CheckPort], object]) -> None:
+        """Where the kernel allows, ask before each connection to `localhost`. `check` raises ViewFaultError."""
+
+        def is_allowed(port: int) -> bool:
+            try:
+                check(CheckPort(port, find_listener(port)))
+            except ViewFaultError as error:
+                self._note_error(error)
+                return False
+            return True
+
+        with contextlib.suppress(OSError):
+            arguments = self.launcher.intercept_connects(), is_allowed
+            threading.Thread(target=answer_connects, args=arguments, name="meshwit-connects", daemon=True).start()
+
     def go_live(self, *, is_live: bool) -> None:
         """Start or stop to `publish`, between two tasks."""
         with self._lock:
@@ -215,7 +231,7 @@ class MountedView:
             try:
                 if still_written:
                     path = shown(self._layer.locate(still_written[0]))
-                    raise ViewFaultError(ViewFaultKind.SPECIAL, f"keeps {path} open for writing")
+                    raise ViewFaultError(ViewFaultKind.SPECIAL, f"did not close {path}, which it opened for writing")
                 changes = {} if record.observed.fault else collect_changes(self._layer, packer)
             except ViewFaultError as error:
                 record.fail(error.fault)

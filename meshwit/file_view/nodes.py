@@ -152,6 +152,13 @@ class PrivateContent:
             self.write(source, offset, memoryview(self._read_inherited(source, offset, _CHUNK_BYTES)), appends=True)
         self.inherited = 0
 
+    def count_holes(self) -> int:
+        """About how many of its bytes were never written."""
+        with self._opened() as descriptor:
+            status = os.fstat(descriptor)
+            is_sparse = status.st_size and os.lseek(descriptor, 0, os.SEEK_HOLE) < status.st_size
+        return status.st_size - status.st_blocks * 512 if is_sparse else 0
+
     def note_applied(self) -> None:
         """The caller's file has grown by what was appended, so any later version has the inherited bytes."""
         self._status = None

@@ -131,8 +131,27 @@ class NeedBlobs(msgspec.Struct, frozen=True, tag=7):
     blobs: list[tuple[str, int]]
 
 
+class CheckPort(msgspec.Struct, frozen=True, tag=8):
+    """Asks for a fault if a connection to this port of `localhost` must be made on the caller's device.
+
+    Attributes:
+        listener: see `find_listener`, on the view's device.
+    """
+
+    port: int
+    listener: int
+
+
 ViewQuery: TypeAlias = (
-    DescribeCaller | ExaminePaths | ListNames | ReadBlocks | NeedBlocks | ReportReads | CommitChanges | NeedBlobs
+    DescribeCaller
+    | ExaminePaths
+    | ListNames
+    | ReadBlocks
+    | NeedBlocks
+    | ReportReads
+    | CommitChanges
+    | NeedBlobs
+    | CheckPort
 )
 
 

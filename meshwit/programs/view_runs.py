@@ -116,6 +116,8 @@ class _KeptView:
         except OSError as reason:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
+        if isinstance(source := self._source, RemoteFiles):
+            self._view.guard_local_services(lambda query: source.link.ask(query))
         self._view.launcher.watch_instructions(is_needed=not job.caller.instruction_sets <= list_instruction_sets())
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
@@ -144,7 +146,11 @@ class _KeptView:
             changes, observed, read_blocks, _ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
-        if observed.fault and observed.fault.kind not in (ViewFaultKind.CHANGED, ViewFaultKind.PRIVATE):
+        if observed.fault and observed.fault.kind not in (
+            ViewFaultKind.CHANGED,
+            ViewFaultKind.PRIVATE,
+            ViewFaultKind.SERVICE,
+        ):
             self._discard()
         return msgspec.structs.replace(
             reply, changes=changes, observations=observed, signal=0 if faulted.is_set() else reply.signal

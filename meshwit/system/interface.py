@@ -177,7 +177,9 @@ class OperatingSystem(ABC):
 
     def owner_ids(self) -> tuple[int, int]:
         """The effective user and group of this process; zeros where there are no such numbers."""
-        return (0, 0) if sys.platform == "win32" else (os.geteuid(), os.getegid())
+        if sys.platform == "win32":
+            return 0, 0
+        return os.geteuid(), os.getegid()
 
     def process_exists(self, pid: int) -> bool:
         """Whether any user has a process with this id."""

@@ -74,7 +74,7 @@ class ListingUse(enum.IntEnum):
     PATTERN = 1
     """A shell listed it, so those that match the patterns of the command."""
     SEARCH = 2
-    """Removed names. Otherwise runs that write beside their inputs could never overlap."""
+    """Removed names. New ones too, unless it looked for inputs there: runs that write beside those must overlap."""
     WHOLE = 3
 
 
@@ -98,6 +98,7 @@ class ViewFaultKind(enum.IntEnum):
     """Only the folder itself will do."""
     RECALLED = 5
     PROCESSOR = 6
+    SERVICE = 7
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):
@@ -231,7 +232,12 @@ def _find_relevant(observed: TaskObservations, folder: bytes, names: set[bytes],
     patterns = _patterns_in(folder, map(observed.lengthen, known.patterns))
     if listing.use is ListingUse.PATTERN and patterns:
         return (name for name in changed if any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns))
-    return (name for name in changed if name in seen)
+    inside = folder.rstrip(b"/") + b"/"
+    is_source = folder == observed.folder or any(
+        used.dependence >= Dependence.STATUS and used.status and path.startswith(inside)
+        for path, used in observed.paths.items()
+    )
+    return (name for name in changed if name in seen or not is_source)
 
 
 def _patterns_in(folder: bytes, patterns: Iterable[bytes]) -> list[bytes]:

@@ -33,6 +33,7 @@ class DiscardReason(enum.Enum):
     FAILURE = "failed in a way that had to be checked here"
     UNUSABLE = "returned changes that could not be applied"
     PRIVATE = "needed a private file"
+    SERVICE = "used a service of this device"
     SERVING = "lost access to files"
     RECALLED = "waited for files while this device was idle"
     NO_VIEW = "needed something that a view lacks"
@@ -45,6 +46,7 @@ _OF_FAULTS: Final = {
     ViewFaultKind.PRIVATE: DiscardReason.PRIVATE,
     ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
     ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
+    ViewFaultKind.SERVICE: DiscardReason.SERVICE,
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
     ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
 }

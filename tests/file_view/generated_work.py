@@ -21,6 +21,7 @@ INSERT = (
     "db.execute('insert into t values (?)', sys.argv[1:]); db.commit(); db.close()"
 )
 HEADER = "import sys; f = open('table.csv', 'a'); f.tell() or f.write('head\\n'); f.write(sys.argv[1] + '\\n')"
+NUMBER = "import os, sys; open('../results/%d-%s' % (len(os.listdir('../results')), sys.argv[1]), 'w')"
 PAUSE = "sleep 0.05"
 DEPENDENT = (
     f"n=$(cat counter 2>/dev/null || echo 0); {PAUSE}; echo $((n + 1)) > counter; echo $n",
@@ -31,6 +32,7 @@ DEPENDENT = (
     f"[ -e done ] || {{ {PAUSE}; echo first; touch done; }}",
     f"n=1; until mkdir run$n 2>/dev/null; do n=$((n + 1)); done; {PAUSE}; echo {{#}} > run$n/by{{#}}",
     f"n=$(ls out | wc -l); {PAUSE}; echo $n > out/count{{#}}",
+    f'{sys.executable} -S -c "{NUMBER}" {{#}}',
     f"set -- extra/*.bin; {PAUSE}; [ $# -gt 1 ] && rm extra/{{#}}.bin || echo last",
     f"(set -C; echo {{#}} > winner) 2>/dev/null && echo won; {PAUSE}",
     f"sed -i 's/$/{{#}}/' .env; {PAUSE}",

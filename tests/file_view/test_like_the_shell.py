@@ -18,6 +18,7 @@ CASES = {
         ["mv d e; mv e d", "echo new > d/a; rm d/sub/p"],
     ),
     "special modes": ("mkdir -m 2775 s", ["mv s s2; mkdir s2/inner", "mkdir -m 1777 tmp"]),
+    "a sparse file": (":", ["truncate -s 100M image", "du -k image"]),
     "an old date": ("echo a > log", ["echo x >> log; touch -d @1700000000 log"]),
     "hard links": ("echo a > f; ln f g", ["echo b >> f; cat g", "chmod 600 f; stat -c %a g"]),
     "a counter in a cache": (

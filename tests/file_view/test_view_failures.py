@@ -160,3 +160,17 @@ def test_a_damaged_block_is_absent(tmp_path):
     [file] = tmp_path.glob("*/*")
     file.write_bytes(bytes(file.stat().st_size))
     assert cache.read("00ab", 0) is None and not cache.has("00ab", 0)
+
+
+@long
+def test_localhost_is_that_of_the_caller(both):
+    server = both.start("echo page > index.html; exec python -m http.server 8765 --bind 127.0.0.1")
+    fetch = "import urllib.request as r; get = lambda: r.urlopen('http://localhost:8765').read().decode()"
+    tolerant = "def get_or_none(_):\n  time.sleep(0.3)\n  try: return get()\n  except OSError: return 'none'"
+    wait_for(lambda: both(f'python -c "{fetch}; get()"', None).returncode == 0, "it listens")
+    done = both(f"echo \"{fetch}; print(get())\" > get.py; each -N0 'sleep 0.3; python get.py 2>&1 | cat' ::: {{1..8}}")
+    assert done.stdout.split() == ["page"] * 8 and "used a service of this device" in done.stderr
+    calls = f"import meshwit, time; {fetch}\n{tolerant}\nprint(*meshwit.Executor().map(get_or_none, range(24)))"
+    assert both(f'python -c "{calls}"').stdout.split() == ["page"] * 24
+    server.terminate()
+    both.finish(server, None)

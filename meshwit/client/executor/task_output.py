@@ -14,7 +14,9 @@ from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
 
 _logged: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
-_FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared state).*?)\); it is tried again")
+_FILES = lazy_pattern(
+    r"\(((?:uses the file|starts another program|uses shared state|needs the caller).*?)\); it is tried again"
+)
 """The errors of `worker.file_guard`, in the reason for a device that is left out."""
 _RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M

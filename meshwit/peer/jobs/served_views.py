@@ -23,6 +23,7 @@ from meshwit.file_view.exports import ExportedFiles
 from meshwit.file_view.prefetch import PrefetchAdvisor
 from meshwit.file_view.queries import (
     CallerProfile,
+    CheckPort,
     CommitChanges,
     DescribeCaller,
     ExaminePaths,
@@ -47,6 +48,7 @@ from meshwit.programs.served_folder import stored_contents
 from meshwit.programs.view_runs import find_shell
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import list_instruction_sets
+from meshwit.system.mounting.local_services import find_listener
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
@@ -107,10 +109,19 @@ class ServedViews:
         try:
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request.item, job, served, query)
+            if isinstance(query, CheckPort):
+                return await self._check_port(request.step, query)
             answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
         return msgspec.structs.replace(answer, is_home_idle=self._worker.has_idle_slot_for(self._me, request.step))
+
+    async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
+        """A job that keeps away from this device may mean a service of its workers."""
+        is_meant = not query.listener or self._worker.host.find(self._me, step) is not None
+        if is_meant and await asyncio.to_thread(find_listener, query.port) not in (0, query.listener):
+            raise ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {query.port} of the caller's localhost")
+        return ViewAnswer()
 
     async def _open(self, job: RunningJob) -> _ServedJob | None:
         if job not in self._jobs:

@@ -81,7 +81,7 @@ def _explain_leaving(failure: TaskFailure) -> str:
         cause = failure.traceback.strip().rpartition("\n")[2] or failure.message
         return f"the caller's Python does not start there ({cause})"
     if failure.type.endswith("UnviewableForeignFileError"):
-        return f"a call {failure.message}"
+        return f"a call {failure.message.partition(', since it ')[2]}"
     if (found := _MISSING_MODULE.fullmatch(failure.message)) and is_installed(found[1]):
         return f"only it has {found[1]}"
     return ""

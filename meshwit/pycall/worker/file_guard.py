@@ -49,6 +49,7 @@ if TYPE_CHECKING:
 psutil = lazy_module("psutil")
 
 USES: Final = "uses the file"
+NEEDS_HOME: Final = "needs the caller's device"
 STARTS: Final = "starts another program"
 SHARES: Final = "uses shared state of `multiprocessing`"
 SHARED_STATE: Final = frozenset({

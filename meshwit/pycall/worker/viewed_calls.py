@@ -20,7 +20,7 @@ from meshwit.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
 from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
-from meshwit.pycall.worker.file_guard import SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
+from meshwit.pycall.worker.file_guard import NEEDS_HOME, SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
 
 _launcher = lazy_module("meshwit.system.mounting.launcher")
 _observations = lazy_module("meshwit.workspace.observations")
@@ -116,7 +116,7 @@ class ViewedCalls:
         if fault := self._ask("finish", tuple(end))[1]:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
-            raise errors.get(fault[0], ForeignFileError)(fault[1]) from None
+            raise errors.get(fault[0], ForeignFileError)(f"{NEEDS_HOME}, since it {fault[1]}") from None
 
     def _ask(self, *message: object) -> Any:
         try:

@@ -8,6 +8,7 @@ It obeys the process at the other end of a socket, which serves the mount:
 
     ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
     ("enter", [(source, target), ...])          -> ("entered",)
+    ("intercept",)                              -> ("intercepting",), with a descriptor for `local_services`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
@@ -28,6 +29,7 @@ import os
 import select
 import signal
 import socket
+import struct
 import sys
 from collections.abc import Mapping, Sequence
 
@@ -44,6 +46,8 @@ _MS_NOSUID_NODEV, _MS_RBIND, _MNT_DETACH = 6, 0x5000, 2
 _PR_SET_CHILD_SUBREAPER = 36
 _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
 """Numbers of the system call, which only some C libraries wrap."""
+_SECCOMP = {"x86_64": (317, 42, 0xC000003E), "aarch64": (277, 203, 0xC00000B7)}
+"""The numbers of `seccomp` and `connect`, and of the architecture."""
 _DESCRIPTORS_MAX = 8
 _PTRACE_CONT, _PTRACE_SEIZE, _PTRACE_LISTEN, _TRACE_FORKS, _EVENT_STOP = 7, 0x4206, 0x4208, 6, 128
 _WAIT_FOR_ALL = 0x40000000
@@ -72,9 +76,10 @@ def receive_message(channel: socket.socket) -> tuple[tuple[Any, ...], list[int]]
     return marshal.loads(data), descriptors
 
 
-def _call(name: str, *arguments: object) -> None:
-    if getattr(_libc, name)(*arguments) < 0:
+def _call(name: str, *arguments: object) -> int:
+    if (result := getattr(_libc, name)(*arguments)) < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), name)
+    return int(result)
 
 
 class ViewLauncher:
@@ -143,6 +148,22 @@ class ViewLauncher:
         sys.path.clear()
         self._root = os.open("/", os.O_RDONLY | os.O_DIRECTORY)
         return ("entered",)
+
+    def _intercept(self) -> None:
+        """Have every `connect` wait for the server. Before Linux 5.5, it could not let one go on."""
+        system = os.uname()
+        version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
+        if system.machine not in _SECCOMP or version < [5, 5]:
+            raise OSError(errno.ENOSYS, "")
+        seccomp, connect, arch = _SECCOMP[system.machine]
+        load, skip_unless, notify, allow = 0x20, 0x15, (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
+        steps = (load, 0, 0, 4), (skip_unless, 0, 3, arch), (load, 0, 0, 0), (skip_unless, 0, 1, connect), notify, allow
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+        set_filter, with_listener_at_full_speed = 1, 12
+        program = struct.pack("HP", len(steps), ctypes.addressof(code))
+        listener = _call("syscall", ctypes.c_long(seccomp), set_filter, with_listener_at_full_speed, program)
+        send_message(self._channel, ("intercepting",), [listener])
+        os.close(listener)
 
     def _watch(self, is_watching: bool) -> tuple[str]:
         """Trace further programs, to learn if any of their processes dies of SIGILL: a pipeline would hide that."""

@@ -94,6 +94,10 @@ class LauncherLink:
         """Put paths of this device over paths of the mount, which then becomes the root."""
         self._ask(("enter", list(binds)))
 
+    def intercept_connects(self) -> int:
+        """A descriptor for `answer_connects`, which must serve it from now on."""
+        return self._ask(("intercept",))[1][0]
+
     def watch_instructions(self, *, is_needed: bool) -> None:
         """Set whether `has_sigill` covers all processes of further programs, which then cannot use a debugger."""
         self._ask(("watch", is_needed))
