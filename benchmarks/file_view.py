@@ -27,15 +27,17 @@ ANALYSE = "import pandas, sys; print(sum(pandas.read_csv(sys.argv[1]).describe()
 CALLS = """
 import statistics, sys, time, meshwit
 with meshwit.Executor(requires=sys.argv[1]) as executor:
-    for _ in range(2):
+    rounds = []
+    for _ in range(9):
         began = time.perf_counter()
         assert sum(executor.map(abs, range(-300_000, 0))) == 45_000_150_000
         mapped, times = time.perf_counter() - began, []
-        for number in range(1000):
+        for number in range(200):
             began = time.perf_counter()
             executor.submit(abs, number).result()
             times.append(time.perf_counter() - began)
-print(mapped, statistics.median(times))
+        rounds.append((mapped, statistics.median(times)))
+print(*map(statistics.median, zip(*rounds[2:])))
 """
 
 
@@ -56,11 +58,11 @@ def make_clip(shell, name, frames):
 
 
 def size_clip(shell, seconds):
-    def encode(size):
-        make_clip(shell, "trial.mov", 30 * size)
-        shell(ENCODE.format("trial.mov", "trial"))
-
-    return 30 * scale_to(seconds, encode)
+    """The number of frames that take about this long to encode."""
+    make_clip(shell, "trial.mov", 1500)
+    return 5 * scale_to(
+        seconds, lambda size: shell(ENCODE.replace("-threads", f"-frames {5 * size} -threads").format("trial.mov", "x"))
+    )
 
 
 def warm_tasks(options: argparse.Namespace) -> list[Verdict]:

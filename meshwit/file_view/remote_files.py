@@ -49,7 +49,7 @@ ENTRIES_PER_MISS: Final = 500
 AHEAD_BLOCKS_MAX: Final = 64
 NAMES_CURRENT_S: Final = 1.0
 STALL_S: Final = 0.2
-"""A task that has waited for blocks this long, and for most of its time, is given back to an idle caller."""
+"""A task that has waited for files this long, and for most of its time, is given back to an idle caller."""
 STALL_S_MAX: Final = 30.0
 _KNOWN_MAX: Final = 200_000
 _STREAMS_MAX: Final = 1000
@@ -119,7 +119,7 @@ class RemoteFiles:
     Attributes:
         link: that of the current step.
         may_give_back: the caller's device can repeat the current task.
-        stalled_s: how long that has waited for blocks.
+        stalled_s: how long that has waited for files.
     """
 
     def __init__(self, device: str, link: PeerLink) -> None:
@@ -177,7 +177,7 @@ class RemoteFiles:
         else:  # doubling keeps the failed tries in a large folder cheap
             limit = misses * ENTRIES_PER_MISS if misses >= 8 and misses.bit_count() == 1 else 0
         expected, self._expected = self._expected[: ENTRIES_MAX - 1], []
-        answer = self.link.ask(ExaminePaths([path, *expected], folder, limit))
+        answer = self._await(ExaminePaths([path, *expected], folder, limit))
         for found, status in answer.statuses.items():
             self._statuses.setdefault(found, status)
         if answer.is_complete:
@@ -224,14 +224,15 @@ class RemoteFiles:
             del self._streams[next(iter(self._streams))]
         return [block for block in range(max(requested, stop), wanted) if not self._cache.has(version, block)]
 
-    def _await(self, query: NeedBlocks) -> None:
+    def _await(self, query: NeedBlocks | ExaminePaths) -> ViewAnswer:
         began = time.monotonic()
         self._began = self._began or began
-        self.link.ask(query)
+        answer = self.link.ask(query)
         self.stalled_s += (now := time.monotonic()) - began
         is_stalled = max(STALL_S, (now - self._began) / 2) < self.stalled_s < STALL_S_MAX
         if is_stalled and self.may_give_back and self.link.is_home_idle:
             raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")
+        return answer
 
 
 def send_quietly(link: PeerLink | None, query: ViewQuery) -> None:
