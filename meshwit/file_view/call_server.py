@@ -16,6 +16,7 @@ import mmap
 import os
 import socket
 import sys
+import tempfile
 import threading
 import traceback
 from collections.abc import Callable
@@ -146,7 +147,9 @@ def main() -> None:
     python, worker = msgspec.msgpack.decode(file.read_bytes(), type=ViewedPython), os.getpid()
     file.unlink()
     (for_launcher, launchers_end), (for_worker, workers_end) = socket.socketpair(), socket.socketpair()
-    os.ftruncate(flag := os.memfd_create("meshwit-view", 0), 1)
+    with tempfile.TemporaryFile(dir=file.parent) as shared:  # conda's Python has no `memfd_create`
+        os.set_inheritable(flag := os.dup(shared.fileno()), True)
+        os.ftruncate(flag, 1)
     if child := os.fork():
         os.waitpid(child, 0)
         for end in (launchers_end, workers_end):

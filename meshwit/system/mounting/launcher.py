@@ -180,23 +180,12 @@ class ViewLauncher:
     ) -> tuple[str, int]:
         _call("prctl", _PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         os.umask(umask)
-        streams = [(os.POSIX_SPAWN_DUP2, descriptor, place) for place, descriptor in enumerate(descriptors[:3])]
         for descriptor in descriptors[3:]:
             os.set_inheritable(descriptor, True)
         os.chdir(folder)
         self._has_sigill = False
         try:
-            if self._is_watching:
-                self._running = _spawn_traced(arguments, variables, descriptors[:3])
-                return "started", self._running
-            self._running = os.posix_spawn(
-                arguments[0],
-                list(arguments),
-                variables,
-                file_actions=streams,
-                setsid=True,
-                setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
-            )
+            self._running = _start_session(arguments, variables, descriptors[:3], is_traced=self._is_watching)
         finally:
             os.chdir("/")
         return "started", self._running
@@ -239,8 +228,20 @@ class ViewLauncher:
         return ("cleared",)
 
 
-def _spawn_traced(arguments: Sequence[bytes], variables: Mapping[bytes, bytes], streams: Sequence[int]) -> int:
+def _start_session(
+    arguments: Sequence[bytes], variables: Mapping[bytes, bytes], streams: Sequence[int], *, is_traced: bool
+) -> int:
     """Only signals and forks stop a traced process. Where tracing is forbidden, it simply runs."""
+    if not is_traced:
+        with contextlib.suppress(NotImplementedError):  # Pythons built for old C libraries, such as conda's, must fork
+            return os.posix_spawn(
+                arguments[0],
+                list(arguments),
+                variables,
+                file_actions=[(os.POSIX_SPAWN_DUP2, descriptor, place) for place, descriptor in enumerate(streams)],
+                setsid=True,
+                setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
+            )
     (go, ready), (started, starting) = os.pipe(), os.pipe()
     if not (pid := os.fork()):
         try:
@@ -256,7 +257,8 @@ def _spawn_traced(arguments: Sequence[bytes], variables: Mapping[bytes, bytes], 
             os._exit(127)
     os.close(starting)
     os.read(started, 1)  # it has its session, by which it is killed
-    _libc.ptrace(_PTRACE_SEIZE, pid, None, ctypes.c_void_p(_TRACE_FORKS))
+    if is_traced:
+        _libc.ptrace(_PTRACE_SEIZE, pid, None, ctypes.c_void_p(_TRACE_FORKS))
     os.write(ready, b"!")
     for descriptor in (go, ready, started):
         os.close(descriptor)
