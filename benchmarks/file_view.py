@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
+from meshwit.file_view.support import RECALL_VARIABLE
 from tests.file_view.user_hosts import Desk, adopt, desk_of
 from tests.mesh.devices import ROOT, Device, wait_for
 from tests.natlab import Natlab
@@ -141,6 +142,7 @@ def distant_desk():
 
 def slow_link(options: argparse.Namespace) -> list[Verdict]:
     with distant_desk() as (lab, desk):
+        del desk.caller.variables[RECALL_VARIABLE]
         shell, worker = desk.shell("work"), desk.devices[1]
 
         def make_bare():

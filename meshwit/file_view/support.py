@@ -20,6 +20,8 @@ LOCAL_PATHS: Final = "paths.local"
 """The capability of a peer that runs a job with local paths only if its device has them."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
+RECALL_VARIABLE: Final = "MESHWIT_FILE_VIEW_RECALL"
+"""`off` for a command leaves its runs on a device that waits for files, even if the caller's device is idle."""
 TURNED_OFF: Final = f"{SWITCH_VARIABLE} is off"
 
 

@@ -44,7 +44,7 @@ def lab(tmp_path_factory):
         install(lab.packages, "driver", "7.0")
         lab.index.mkdir()
         for each, index in zip(made, (lab.index.as_uri(), lab.index.as_uri(), "http://127.0.0.1:9/"), strict=True):
-            each.variables = {"UV_DEFAULT_INDEX": index, "UV_HTTP_RETRIES": "0", "UV_PYTHON_DOWNLOADS": "never"}
+            each.variables |= {"UV_DEFAULT_INDEX": index, "UV_HTTP_RETRIES": "0", "UV_PYTHON_DOWNLOADS": "never"}
         made[2].python = OTHER_PYTHON or sys.executable
         made[2].variables["PATH"] = f"{Path(sys.executable).resolve().parent}:{os.environ['PATH']}"
         lab.disk.mkdir()

@@ -11,6 +11,7 @@ import psutil
 import pytest
 
 from meshwit.file_view.block_cache import LIMIT_VARIABLE, BlockCache
+from meshwit.file_view.support import RECALL_VARIABLE
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.netlab import command
@@ -174,3 +175,14 @@ def test_localhost_is_that_of_the_caller(both):
     assert both(f'python -c "{calls}"').stdout.split() == ["page"] * 24
     server.terminate()
     both.finish(server, None)
+
+
+@long
+def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
+    with desk_of(2, "--slots", "1") as desk:
+        del desk.caller.variables[RECALL_VARIABLE]
+        desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "32kb", "latency", "200ms"])
+        shell = desk.shell("work")
+        done = shell("head -c 60M /dev/urandom > big; each 'sleep 2; cksum < big; : {}' ::: 1 2 3")
+        assert done.stdout == shell("cksum < big").stdout * 3
+        assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr

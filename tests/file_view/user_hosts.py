@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.file_view.support import SWITCH_VARIABLE
+from meshwit.file_view.support import RECALL_VARIABLE, SWITCH_VARIABLE
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import PATH, Shell
@@ -65,6 +65,7 @@ class Desk:
             (device.folder / name).mkdir(exist_ok=True)
             device.variables[variable] = str(device.folder / name)
         device.variables |= {"USER": f"user{user}", "PATH": PATH, SWITCH_VARIABLE: "on", "XDG_STATE_HOME": ""}
+        device.variables[RECALL_VARIABLE] = "off"  # otherwise the load on this machine decides where a run ends up
         give(device.folder, user)
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-FILE_MEANS = {"MESHWIT_FILE_VIEW": os.environ.get("MESHWIT_TEST_FILE_VIEW", "off")}
+FILE_MEANS = {"MESHWIT_FILE_VIEW": os.environ.get("MESHWIT_TEST_FILE_VIEW", "off"), "MESHWIT_FILE_VIEW_RECALL": "off"}
 """These hosts use copies, as all but Linux must. `tests/file_view` has those with views."""
 
 

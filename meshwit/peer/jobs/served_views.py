@@ -34,7 +34,7 @@ from meshwit.file_view.queries import (
     ViewFaultError,
     ViewQuery,
 )
-from meshwit.file_view.support import is_wanted
+from meshwit.file_view.support import RECALL_VARIABLE, is_wanted
 from meshwit.file_view.view_variables import select_shared
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.job_device import JobDevice
@@ -61,6 +61,7 @@ class _ServedJob:
         self._files = ExportedFiles(self.folder, variables, [*own, undo_folder()])
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
         self.commits: CallCommits | None = None
+        self.may_recall = variables.get(RECALL_VARIABLE) != "off"
 
     @cached_property
     def _caller(self) -> CallerProfile:
@@ -114,7 +115,8 @@ class ServedViews:
             answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
-        return msgspec.structs.replace(answer, is_home_idle=self._worker.has_idle_slot_for(self._me, request.step))
+        is_home_idle = served.may_recall and self._worker.has_idle_slot_for(self._me, request.step)
+        return msgspec.structs.replace(answer, is_home_idle=is_home_idle)
 
     async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
         """A job that keeps away from this device may mean a service of its workers."""
