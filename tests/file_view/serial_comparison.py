@@ -64,6 +64,8 @@ class Comparison:
         self.counts, self.faults = Counter(), []
         self._folder, self._here, self._notes = folder, here, Notes()
         self._executor = meshwit.Executor(here=here)
+        if not here:  # the calls are too short to wait for the other device's first view
+            self._executor.options(requires="not home").submit(int).result()
         logging.getLogger("meshwit").addHandler(self._notes)
         (tools := folder / "tools").mkdir()
         (tools / "mytool").write_text(jobs.TOOL)

@@ -35,7 +35,7 @@ def test_one_device_equals_a_serial_run(seeds):
 @long
 @pytest.mark.parametrize("seeds", [range(1000, 1040), range(1000)], ids=["few", "all"])
 def test_two_hosts_equal_a_serial_run(seeds):
-    with desk_of(2) as desk:
+    with desk_of(2, "--slots", "1") as desk:
         counts = compare(desk, seeds, here=False)
     assert counts["independent runs on d1"] > counts["independent runs"] / 10
     assert counts["calls in view"]

@@ -181,7 +181,8 @@ def test_localhost_is_that_of_the_caller(both):
 def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
     with desk_of(2, "--slots", "1") as desk:
         del desk.caller.variables[RECALL_VARIABLE]
-        desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "32kb", "latency", "200ms"])
+        slow = "tbf rate 8mbit burst 32kb latency 200ms"
+        desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")
         done = shell("head -c 60M /dev/urandom > big; each 'sleep 2; cksum < big; : {}' ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
