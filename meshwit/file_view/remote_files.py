@@ -7,6 +7,7 @@ tasks keep using, and a folder in which it looks up many names is fetched whole.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import socket
 import sys
@@ -51,6 +52,8 @@ NAMES_CURRENT_S: Final = 1.0
 STALL_S: Final = 0.2
 """A task that has waited for files this long, and for most of its time, is given back to an idle caller."""
 STALL_S_MAX: Final = 30.0
+DISTANT_S: Final = 0.005
+"""Lookups count as waiting only if even the fastest has taken longer. Otherwise a busy device has delayed them."""
 _KNOWN_MAX: Final = 200_000
 _STREAMS_MAX: Final = 1000
 
@@ -135,6 +138,7 @@ class RemoteFiles:
         self._names: dict[bytes, tuple[FolderNames, float]] = {}
         self._streams: dict[str, tuple[int, int, int]] = {}
         self._began, self.stalled_s = 0.0, 0.0
+        self._fastest_lookup_s = math.inf
         self._name_version = lru_cache(256)(name_version)
 
     def begin_task(self) -> None:
@@ -228,7 +232,12 @@ class RemoteFiles:
         began = time.monotonic()
         self._began = self._began or began
         answer = self.link.ask(query)
-        self.stalled_s += (now := time.monotonic()) - began
+        now = time.monotonic()
+        if isinstance(query, ExaminePaths):
+            self._fastest_lookup_s = min(self._fastest_lookup_s, now - began)
+            if self._fastest_lookup_s < DISTANT_S:
+                return answer
+        self.stalled_s += now - began
         is_stalled = max(STALL_S, (now - self._began) / 2) < self.stalled_s < STALL_S_MAX
         if is_stalled and self.may_give_back and self.link.is_home_idle:
             raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from meshwit.file_view.support import RECALL_VARIABLE
 from tests.file_view.user_hosts import desk_of
 
 long = pytest.mark.long
@@ -36,6 +37,8 @@ def test_one_device_equals_a_serial_run(seeds):
 @pytest.mark.parametrize("seeds", [range(1000, 1040), range(1000)], ids=["few", "all"])
 def test_two_hosts_equal_a_serial_run(seeds):
     with desk_of(2, "--slots", "1") as desk:
+        if len(seeds) == 1000:  # recalls count as repeats
+            del desk.caller.variables[RECALL_VARIABLE]
         counts = compare(desk, seeds, here=False)
     assert counts["independent runs on d1"] > counts["independent runs"] / 10
     assert counts["calls in view"]
