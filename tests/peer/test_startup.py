@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import os
-import random
 import socket
 
 import pytest
@@ -14,7 +13,7 @@ import pytest
 from meshwit.peer.control.options import UpError
 from meshwit.peer.mesh.saved_state import load_state
 from meshwit.peer.startup import member_name
-from tests.peer.mesh.small_peers import alone_on_this_device, founded, in_a_lab
+from tests.peer.mesh.small_peers import alone_on_this_device, choose_port, founded, in_a_lab
 
 
 @pytest.fixture(autouse=True)
@@ -71,7 +70,7 @@ def test_a_port_used_before_is_given_up_if_it_is_taken_now(tmp_path):
 
 def test_the_port_used_before_is_used_again(tmp_path):
     async def test(lab):
-        port = next(each for each in range(random.randrange(20_000, 32_000), 32_700) if is_free(each))
+        port = choose_port()
         first = await founded(lab, "ada", port=port)
         await first.down()
         await first.up()
@@ -114,13 +113,6 @@ def test_slots_are_remembered_from_a_start_that_nobody_let_in(tmp_path):
         await waiting.cancel()
 
     in_a_lab(tmp_path, test)
-
-
-def is_free(port: int) -> bool:
-    with socket.socket() as tried, contextlib.suppress(OSError):
-        tried.bind(("", port))
-        return True
-    return False
 
 
 def test_a_damaged_memory_of_the_last_start_is_no_reason_not_to_start(tmp_path):

@@ -9,6 +9,8 @@ import asyncio
 import contextlib
 import gc
 import os
+import secrets
+import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -49,6 +51,15 @@ def alone_on_this_device(monkeypatch, folder: Path) -> None:
     measured = Measured(350.0, 700.0, 20.0, 1000.0, 0.0, 2, time.time(), 1.0)
     history: History = {hardware().fingerprint: [measured]}
     (cache / "scores.json").write_bytes(msgspec.json.encode(history))
+
+
+def choose_port() -> int:
+    """A free port that no other test will take while its peer restarts: neither a default nor an ephemeral one."""
+    while True:
+        port = 10_000 + secrets.randbelow(10_000)
+        with contextlib.suppress(OSError), socket.socket() as tried:
+            tried.bind(("", port))
+            return port
 
 
 class Owner:
@@ -111,6 +122,8 @@ class Device:
     def start(self, *contacts: Device, **options) -> Device:
         """Starts its peer without waiting; the contacts are passed with `--peer`."""
         assert self._running is None
+        if not self.home.exists():  # later starts reuse it
+            options.setdefault("port", choose_port())
         peers = tuple(("127.0.0.1", each.port) for each in contacts)
         peer = MeshPeer(UpOptions(home=self.home, name=self.name, peers=peers, **options), self.owner)
         ready = asyncio.Event()
