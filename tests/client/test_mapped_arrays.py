@@ -34,6 +34,14 @@ def test_tasks_write_to_the_array_and_to_parts_of_it(mapped):
     assert np.array_equal(mapped, expected)
 
 
+def test_a_task_gets_a_memmap_that_it_can_flush(mapped):
+    def flush(array):
+        return array.flush(), array[1:].flush(), str(array.filename)
+
+    with meshwit.Executor(here=True) as executor:
+        assert executor.submit(flush, mapped[2]).result() == flush(mapped[2])
+
+
 def test_an_array_that_is_mapped_for_reading_crosses_as_data(mapped, tmp_path):
     mapped[:] = 7
     mapped.flush()

@@ -169,6 +169,8 @@ class WorkerEnvironment(Codec):
             wanted, dropped = adopt_variables(self._variables, wanted)
             watch_variables({name: value for name, value in dropped.items() if name not in wanted})
         self._set_variables(wanted)
+        if calling.get("umask") is not None:
+            os.umask(calling["umask"] & 0o077)
 
     def with_environment(self, given: CallerEnvironment, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """Wrap a function to see this environment, even when interleaved with other jobs."""

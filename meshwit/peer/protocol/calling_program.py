@@ -69,6 +69,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         imports: of its main file; empty if none has effects.
         local_paths: these are each device's own.
         view: None if its tasks use copies everywhere.
+        umask: its file mode mask; None for the peer's.
     """
 
     tenant: str
@@ -97,6 +98,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     imports: list[MainImport] = []
     view: CallerView | None = None
     local_paths: tuple[bytes, ...] = ()
+    umask: int | None = None
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

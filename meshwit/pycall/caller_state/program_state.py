@@ -88,20 +88,29 @@ _edits = ModuleEdits()
 
 
 class _Environment:
-    """The caller's environment variables, working directory and module search path."""
+    """The caller's environment variables, working directory, module search path and file mode mask."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._known: object = None
         self._version = 0
         self._folder = ""
+        self._umask = 0o077
+
+    def read_umask(self) -> int:
+        """Reading the mask sets it. Setting the last known value changes nothing for other threads."""
+        with self._lock:
+            if (mask := os.umask(self._umask)) != self._umask:
+                os.umask(mask)
+            self._umask = mask
+        return mask
 
     def version(self) -> int:
         """A number that changes whenever one of them has."""
         variables = dict(getattr(os.environ, "_data", os.environ))  # those of `os.environ` are decoded one by one
         with contextlib.suppress(OSError):  # it was removed
             self._folder = os.getcwd()
-        now = variables, self._folder, sys.path[:]
+        now = variables, self._folder, sys.path[:], self.read_umask()
         with self._lock:
             if now != self._known:
                 self._known = now
@@ -113,7 +122,7 @@ _environment = _Environment()
 
 
 def environment_version() -> int:
-    """A number that changes whenever an environment variable, the folder or `sys.path` has. Takes microseconds."""
+    """A number that changes with an environment variable, the folder, `sys.path` or the umask. Takes microseconds."""
     return _environment.version()
 
 
@@ -163,7 +172,7 @@ def current_program(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
         calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources, removed=removed,
         separate_stderr=True, serves_folder=True, authkey=bytes(multiprocessing.current_process().authkey),
-        imports=MAIN_IMPORTS.current(),
+        imports=MAIN_IMPORTS.current(), umask=_environment.read_umask(),
     )  # fmt: skip
 
 

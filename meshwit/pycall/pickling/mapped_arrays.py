@@ -46,7 +46,9 @@ def reopened(
     """Reopen an array at offset `start` in a mapping of `size` bytes. Raises OSError."""
     sys.audit(PROGRAM_FILE, path)
     whole = np.memmap(path, np.uint8, "r+", offset, (size,))
-    return np.ndarray(shape, dtype, whole, start, strides)
+    array = np.ndarray.__new__(np.memmap, shape, dtype, whole, start, strides)
+    array.__array_finalize__(whole)  # as for a slice: it gets the file's name and mode
+    return array
 
 
 def reducers() -> dict[type, Callable[[Any], Any]]:
