@@ -97,6 +97,17 @@ def test_only_what_is_read_is_sent_and_only_once(away, desk):
 
 
 @long
+def test_inputs_and_earlier_results_are_not_stored_again(both, desk):
+    def measure_caches():
+        return sum(file.stat().st_size for device in desk.devices for file in (device.folder / "cache").rglob("*"))
+
+    both("mkdir o; head -c 100M /dev/urandom > big; touch {1..6}.txt")
+    before, inode = measure_caches(), (both.folder / "big").stat().st_ino
+    both("each --here cksum ::: big && each mv {} o/ ::: big && each --requires 'not home' cp {} o/ ::: *.txt")
+    assert measure_caches() - before < 30 * 10**6 and (both.folder / "o/big").stat().st_ino == inode
+
+
+@long
 def test_a_run_can_wait_for_a_file(both):
     process = both.start("each -j1 'touch ~/waiting; until [ -e go ] && grep -q {} go; do sleep 0.05; done' ::: now")
     both("sleep 2; echo later > go; sleep 2; echo now > go")
@@ -112,6 +123,11 @@ def test_local_paths_are_those_of_the_worker(both, desk):
     assert done.stdout == "on the node" and "3 on d1" in done.stderr and (data / "b").read_text() == "b\n"
     call = f"meshwit.Executor(local=['{data}']).submit(pathlib.Path('{data}/x').read_text).result()"
     assert both(f'python -c "import meshwit, pathlib; print({call})"').stdout == "on the node\n"
+    run = f'Program.Run("cat {data}/x > from{{}}", i, local: ["{data}"])'
+    script = f"Job:Main() {{ MapCollection:rows = Grid.ForEach(i in [1, 2]) => {run}; }}"
+    write(both, desk, job_wit=script, fit_py=f"print(open('{data}/x').read())")
+    assert both("meshwit run job.wit >&2; cat from?").stdout == "on the node" * 2
+    assert "on the node" in both(f"meshwit train --local {data} fit.py").stdout
     assert "/nowhere" in both("each --local /nowhere true ::: 1", None).stderr
 
 

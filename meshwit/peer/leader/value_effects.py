@@ -98,6 +98,8 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
             (PREPARED_RUN, item, prepare(number, step.items[number], peer))
             for number, item in zip(assign.numbers, items, strict=True)
         ]
+        if runs.lacks_local_path:
+            step.judge = None
     return msgspec.structs.replace(assign, items=items)
 
 

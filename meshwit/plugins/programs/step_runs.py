@@ -29,10 +29,11 @@ class StepRuns:
 
     Attributes:
         has_home: the leader's device is among the step's workers.
+        lacks_local_path: that device lacks a path that a run has declared local, so its failures prove nothing.
     """
 
     def __init__(self, context: Context, arguments_of: Callable[[Any], list[Any]]) -> None:
-        self.has_home = True
+        self.has_home, self.lacks_local_path = True, False
         self._context, self._arguments_of = context, arguments_of
         self._attempts: dict[tuple[int, PeerId], tuple[ScriptRun, PreparedRun]] = {}
         self._courses: dict[int, RunCourse] = {}
@@ -63,6 +64,7 @@ class StepRuns:
                     return "the run needs the caller's device"
             self._folder.is_unrestricted = self.has_home
             call = ScriptRun(*self._arguments_of(item))
+            self.lacks_local_path |= not all(os.path.exists(os.path.expanduser(path)) for path in call.local or ())
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
             self._folder.view = ViewTerms(find_arch()) if has_view and is_wanted(os.environ) else None
             prepared = call.prepare(self._folder, course, audience)
