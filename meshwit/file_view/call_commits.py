@@ -64,6 +64,8 @@ def _take_locks(query: CommitChanges, stack: contextlib.ExitStack) -> str:
     observed, changes = query.observations, query.changes
     if patched := [path for path in map(observed.shorten, query.patched) if path in changes]:
         return f"wrote into {shown(patched[0])}"
+    if query.possible_lock and (updated := next(filter(observed.was_read, changes), None)):
+        return f"updated {shown(updated)}, and may have used {shown(observed.shorten(query.possible_lock))} as a lock"
     lasting = []
     for path in query.locked:
         change, status = changes.get(short := observed.shorten(path)), status_of(path)
@@ -72,12 +74,7 @@ def _take_locks(query: CommitChanges, stack: contextlib.ExitStack) -> str:
         if status is None:
             return f"locked {shown(short)}, which is not here"
         lasting.append(path)
-        if (
-            change
-            and change.content == b""
-            and change.kind is EntryKind.FILE
-            and not (status.st_size or change.same_as)
-        ):
+        if change and change.is_empty_file and not status.st_size:
             del changes[short]
             observed.paths.pop(path, None)
         elif change and change.kind is not EntryKind.APPENDED:

@@ -39,12 +39,12 @@ class CallEnd(NamedTuple):
         has_raised: its exception will be its outcome, unless the caller's device can repeat it.
         is_abandoned: it will be repeated in any case.
         locked: see `CommitChanges`.
-        shared_folders: see `TaskObservations`.
+        shared_folders: see `TaskObservations`; each with the number of lookups that making it takes.
         import_folders: those of its module path that only imports have listed.
     """
 
     has_raised: bool
     is_abandoned: bool
     locked: list[bytes]
-    shared_folders: list[bytes]
+    shared_folders: dict[bytes, int]
     import_folders: list[str]

@@ -62,6 +62,7 @@ class _CallServer:
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
         if not python.is_training:
             self.view.guard_local_services(self._link.ask)
+            self.view.guard_shared_memory()
         self.view.on_use = self._raise_flag
         self._raise_flag()
 
@@ -84,10 +85,11 @@ class _CallServer:
 
     def _finish(self, end: CallEnd) -> ViewFault | None:
         self._flag[0] = 0
-        changes, observed, read_blocks, patched = self.view.finish(ContentPacker(self._store), has_processes=True)
+        outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
+        changes, observed = outcome.changes, outcome.observations
         self._calls += 1
         if self._calls <= REPORTED_CALLS:
-            send_quietly(self._link, ReportReads(read_blocks))
+            send_quietly(self._link, ReportReads(outcome.read_blocks))
         if observed.fault:
             return observed.fault
         if changes and end.is_abandoned:
@@ -95,10 +97,23 @@ class _CallServer:
         for path in map(os.fsencode, end.import_folders):
             if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
                 listing.use, listing.names = ListingUse.IMPORT, b""
-        observed.shared_folders += end.shared_folders
+        observed.shared_folders += [
+            path for path, lookups in end.shared_folders.items() if outcome.lookups_before_mkdir.get(path, 0) <= lookups
+        ]
         locked = [path for path in end.locked if path in observed.paths]  # and so not the device's own
+        # `tempfile` names its files in this way.
+        lock_names = (path for path in outcome.transient if not os.path.basename(path).startswith(b"tmp"))
+        query = CommitChanges(
+            changes,
+            observed,
+            process=self._worker,
+            has_raised=end.has_raised,
+            locked=locked,
+            patched=outcome.patched,
+            possible_lock=next(lock_names, b""),
+        )
         try:
-            self._link.ask(CommitChanges(changes, observed, self._worker, end.has_raised, locked, patched))
+            self._link.ask(query)
         except ViewFaultError as error:
             return error.fault
         return None

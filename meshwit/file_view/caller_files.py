@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.queries import FolderNames, ViewFaultError
+from meshwit.workspace.folder_listing import is_internal_name
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,
     IS_OWN,
@@ -100,7 +101,7 @@ class CallerFiles:
         changed_ns = os.lstat(path).st_ctime_ns
         is_recent = _time_to_settle(changed_ns) > 0
         with os.scandir(path) as found:
-            entries = list(found)
+            entries = [entry for entry in found if not is_internal_name(entry.name)]
         names = b"/".join([entry.name for entry in entries])
         return FolderNames(names, bytes(map(_find_type, entries)), 0 if is_recent else changed_ns)
 

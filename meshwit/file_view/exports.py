@@ -29,8 +29,8 @@ from meshwit.file_view.queries import (
     ViewFaultError,
     join_path,
 )
-from meshwit.system.mounting.device_paths import KERNEL_FOLDERS
-from meshwit.workspace.folder_listing import Audience, FolderListing
+from meshwit.system.mounting.device_paths import KERNEL_FOLDERS, SHARED_MEMORY
+from meshwit.workspace.folder_listing import KEPT_FOLDER, Audience, FolderListing
 from meshwit.workspace.observations import FileStatus, ViewFaultKind
 from meshwit.workspace.paths import shown
 
@@ -119,7 +119,7 @@ class ExportedFiles:
 
     def is_private(self, path: bytes, *, is_folder: bool = False) -> bool:
         """Whether the contents of a path stay on this device. That it exists is no secret."""
-        if (path + b"/").startswith(self._private):
+        if (path + b"/").startswith(self._private) or os.fsencode(KEPT_FOLDER) in path.split(b"/"):
             return True
         relative = os.fsdecode(path.removeprefix(self._inside))
         return path.startswith(self._inside) and self._is_ignored(relative + "/" * is_folder)
@@ -152,7 +152,10 @@ class ExportedFiles:
         return ViewAnswer(statuses=listed | statuses, is_complete=not (other and os.path.lexists(other)))
 
     def _status(self, path: bytes) -> FileStatus | int | None:
-        if path.startswith(tuple(folder + b"/" for folder in KERNEL_FOLDERS)):
+        if (
+            path.startswith(tuple(folder + b"/" for folder in KERNEL_FOLDERS))
+            and os.path.dirname(path) != SHARED_MEMORY
+        ):
             return None
         try:
             status = self._files.status(path)

@@ -16,7 +16,9 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.layer import WriteLayer, refuse
 from meshwit.file_view.nodes import ViewNode
+from meshwit.file_view.private_memory import MEMORY_PROBE, describe_memory_use
 from meshwit.file_view.queries import BLOCK_BYTES, ViewFaultError, count_blocks, join_path
+from meshwit.system.mounting.device_paths import SHARED_MEMORY
 from meshwit.system.mounting.fuse import (
     OPENED_TO_EXECUTE,
     RENAME_NOREPLACE,
@@ -65,12 +67,14 @@ class ViewFilesystem:
     Attributes:
         cached_names: what the kernel may have cached since the last task began, except the system's files.
         opened: the caller's files that were opened for reading since then.
+        guards_memory: see `private_memory`.
     """
 
     def __init__(
         self, layer: WriteLayer, disk: Path, reserved: tuple[bytes, ...], on_complete: Callable[[ViewNode | None], None]
     ) -> None:
         self.thread = 0
+        self.guards_memory = False
         self.entry_s: int | None = None
         self.cached_names: dict[tuple[ViewNode, bytes], ViewNode] = {}
         self.opened: dict[ViewNode, None] = {}
@@ -90,6 +94,9 @@ class ViewFilesystem:
     def lookup(self, folder: int, name: bytes) -> NodeAttributes | None:
         """See `FuseFilesystem`."""
         parent, record = self._nodes[folder], self._layer.record
+        if parent.origin == MEMORY_PROBE:
+            path = join_path(SHARED_MEMORY, name)
+            raise describe_memory_use(path) if self.guards_memory and record.see(path) else refuse(errno.ENOENT)
         is_callers = bool(parent.origin) and name not in parent.children
         path = join_path(parent.origin, name)
         if is_callers and not parent.is_system:
@@ -177,6 +184,8 @@ class ViewFilesystem:
             raise refuse(errno.ENOTEMPTY)
         if folder.mode & stat.S_ISVTX and not (self._rights(node) | self._rights(folder)) & IS_OWN:
             raise refuse(errno.EPERM)
+        if folder.origin and not node.origin and not self._layer.record.is_live:
+            self._layer.record.transient.append(join_path(folder.origin, name))
         self._layer.delete(folder, name, node)
 
     def rename(self, folder: int, name: bytes, new_folder: int, new_name: bytes, flags: int) -> None:
@@ -335,6 +344,7 @@ class ViewFilesystem:
 
     def _open(self, node: ViewNode, flags: int) -> OpenedFile:
         access = flags & os.O_ACCMODE
+        self._layer.record.note_open(node.name, self.thread)
         if node.is_retired and (access != os.O_RDONLY or not node.handles):
             raise refuse(errno.ESTALE)  # the kernel looks up its name again
         if flags & OPENED_TO_EXECUTE:
@@ -423,12 +433,16 @@ class ViewFilesystem:
     def open_folder(self, node: int) -> int:
         """See `FuseFilesystem`."""
         self._require(found := self._nodes[node], MAY_READ)
+        if found.origin and not found.is_system:
+            self._layer.record.observed.opened_folders.add(found.origin)
         self._folders[handle := next(self._handles)] = _FolderHandle(found)
         return handle
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""
         opened = self._folders[handle]
+        if opened.node.origin == MEMORY_PROBE:
+            raise describe_memory_use(SHARED_MEMORY)
         if not offset:
             names = self._layer.list_names(opened.node, self.thread)
             opened.records = pack_names([(b".", stat.S_IFDIR), (b"..", stat.S_IFDIR), *names.items()])

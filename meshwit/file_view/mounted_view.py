@@ -20,10 +20,11 @@ from meshwit.file_view.filesystem import ViewFilesystem
 from meshwit.file_view.layer import LayerRules, WriteLayer
 from meshwit.file_view.layer_changes import collect_changes
 from meshwit.file_view.nodes import ViewNode
+from meshwit.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
 from meshwit.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
 from meshwit.file_view.task_record import TaskRecord
 from meshwit.system import SYSTEM
-from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS, DevicePaths
+from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.launching import LauncherLink
 from meshwit.system.mounting.local_services import answer_connects, find_listener
@@ -63,12 +64,16 @@ class TaskOutcome(NamedTuple):
     Attributes:
         read_blocks: for prefetching.
         patched: the caller's files into which it has written, other than by replacing or appending.
+        transient: the names that it has made in the caller's folders and removed again, as one does with a lock.
+        lookups_before_mkdir: for each folder that it has made. More than making it takes means that it tested the name.
     """
 
     changes: Entries
     observations: TaskObservations
     read_blocks: list[FileBlocks]
     patched: list[bytes]
+    transient: list[bytes]
+    lookups_before_mkdir: dict[bytes, int]
 
 
 def find_exempt(folder: bytes) -> bytes:
@@ -108,6 +113,7 @@ class MountedView:
         self._job: object = None
         self._refreshed_at = time.monotonic()
         self._is_live = False
+        self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
             stack.callback(launcher.close)
             self.private = make_private_folder(scratch)
@@ -123,7 +129,7 @@ class MountedView:
         binds = sorted((self._resolve(target), source) for target, source in shape.paths.bound.items())
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
         rules = LayerRules(
-            mount_points={target: os.path.isdir(source) for target, source in binds},
+            mount_points={target: os.path.isdir(source) for target, source in binds} | {MEMORY_PROBE: True},
             hidden=frozenset(shape.paths.hidden),
             exempt=shape.exempt,
             is_root=shape.user == 0,
@@ -195,6 +201,15 @@ class MountedView:
             arguments = self.launcher.intercept_connects(), is_allowed
             threading.Thread(target=answer_connects, args=arguments, name="meshwit-connects", daemon=True).start()
 
+    def guard_shared_memory(self) -> None:
+        """Where the kernel allows, and unless the job has declared it local, replace `/dev/shm`."""
+        if SHARED_MEMORY not in (bound := self.shape.paths.bound):
+            kept = sorted(path for path in bound if path.startswith(SHARED_MEMORY + b"/"))
+            with contextlib.suppress(OSError):
+                self._memory = PrivateMemory(self.launcher.cover(SHARED_MEMORY, MEMORY_PROBE, kept))
+                self._stack.callback(self._memory.close)
+                self._files.guards_memory = True
+
     def go_live(self, *, is_live: bool) -> None:
         """Start or stop to `publish`, between two tasks."""
         with self._lock:
@@ -226,8 +241,12 @@ class MountedView:
     def finish(self, packer: ContentPacker, *, has_processes: bool) -> TaskOutcome:
         """End a task, and show the caller's files again. If it `has_processes`, they go on to the next one."""
         still_written = self._await_releases() if has_processes else []
+        left_in_memory = self._memory and self._memory.find_leftover()
         with self._lock:
             record, changes = self._layer.record, Entries()
+            record.conclude()
+            if left_in_memory:
+                record.fail(describe_memory_use(left_in_memory).fault)
             try:
                 if still_written:
                     path = shown(self._layer.locate(still_written[0]))
@@ -247,12 +266,21 @@ class MountedView:
             self._files.cached_names = {}
             self._names.clear()
             self._layer.record = self._start_record(record.observed.folder)
+            if left_in_memory:  # the next task could use it without a request
+                self.on_use()
             if has_processes:
                 self._depend_on_open_files()
             else:
                 self._importers.clear()
         self._expire(names, replaced, record.observed.folder)
-        return TaskOutcome(changes, record.observed, blocks, list(record.patched))
+        return TaskOutcome(
+            changes=changes,
+            observations=record.observed,
+            read_blocks=blocks,
+            patched=list(record.patched),
+            transient=record.transient,
+            lookups_before_mkdir=record.lookups_before_mkdir,
+        )
 
     def _await_releases(self) -> list[ViewNode]:
         until = time.monotonic() + RELEASE_S

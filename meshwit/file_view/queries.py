@@ -114,6 +114,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         locked: the files that it has locked through Python.
         patched: see `TaskOutcome`. Native code may have locked those.
         is_live: the changes are those of a running training, which is not validated.
+        possible_lock: a name that it has made and removed again, if any.
     """
 
     changes: Entries
@@ -123,6 +124,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     locked: list[bytes] = []
     patched: list[bytes] = []
     is_live: bool = False
+    possible_lock: bytes = b""
 
 
 class NeedBlobs(msgspec.Struct, frozen=True, tag=7):

@@ -25,7 +25,7 @@ from meshwit.workspace.observations import (
     TaskObservations,
     ViewFault,
 )
-from meshwit.workspace.paths import is_bytecode
+from meshwit.workspace.paths import is_bytecode, is_code
 
 POLLING_LOOKUPS: Final = 5
 """A task that looks up one name this often may be waiting for it to change."""
@@ -33,6 +33,8 @@ POLL_S_MIN, POLL_S_MAX = 0.2, 5.0
 _CLOCK_LAG_NS: Final = 20 * 10**6
 _SHELL: Final = re.compile(rb"(ba|da|a|z|k|mk)?sh")
 _PYTHON: Final = re.compile(rb"(python|pypy)[\d.]*t?")
+_WITHOUT_SCRIPT: Final = re.compile(rb"[^\0]*\0(-[A-HJ-OQ-Za-z]+\0)*(-[cm\0]|\Z)")
+"""The arguments with which Python imports from its working directory."""
 _LISTS_ALL: Final = frozenset({b"du", b"find", b"ls", b"rsync", b"tar", b"tree", b"zip"})
 
 
@@ -46,7 +48,7 @@ class TaskRecord:
 
     Attributes:
         began_ns: by this device's clock.
-        patched: see `TaskOutcome`.
+        patched, transient, lookups_before_mkdir: see `TaskOutcome`.
     """
 
     def __init__(
@@ -61,6 +63,10 @@ class TaskRecord:
         self.observed, self.is_live, self.began_ns = TaskObservations(folder), is_live, time.time_ns()
         self._source, self._importers, self._on_use = source, importers, on_use
         self.patched: set[bytes] = set()
+        self.transient: list[bytes] = []
+        self.lookups_before_mkdir: dict[bytes, int] = {}
+        self._possible_imports: dict[int, set[bytes]] = {}
+        self._import_names: dict[bytes, bytes] = {}
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
 
@@ -90,7 +96,8 @@ class TaskRecord:
             seen.dependence = Dependence.STATUS
         if count >= POLLING_LOOKUPS and self._is_poll_due(path) and not is_bytecode(path):
             now = self._source.status(path, is_fresh=True)
-            if seen.dependence >= Dependence.STATUS and (now and now.version) != (seen.status and seen.status.version):
+            has_changed = (now and now.version) != (seen.status and seen.status.version)
+            if has_changed and (now is None or seen.dependence >= Dependence.STATUS):
                 raise describe_change(path)
 
     def _is_poll_due(self, path: bytes) -> bool:
@@ -114,13 +121,27 @@ class TaskRecord:
         self._on_use()
         names = self._source.names(path, is_fresh=self.is_live)
         if not self.is_live:
-            use = ListingUse.WHOLE if thread is None else self._classify_listing(path, thread)
-            listing = self.observed.listings.get(path)
-            if listing is None or listing.use is ListingUse.IMPORT:
-                kept = b"" if use is ListingUse.IMPORT else names.names
-                listing = self.observed.listings[path] = ObservedListing(use, kept, names.changed_ns)
-            listing.use = max(listing.use, use)
+            if path not in self.observed.listings:
+                self.observed.listings[path] = ObservedListing(ListingUse.IMPORT, b"", names.changed_ns)
+                self._import_names[path] = names.names
+            self._use_listing(path, ListingUse.WHOLE if thread is None else self._classify_listing(path, thread))
         return names
+
+    def _use_listing(self, path: bytes, use: ListingUse) -> None:
+        listing = self.observed.listings[path]
+        if use > listing.use:
+            listing.use, listing.names = use, self._import_names.pop(path, listing.names)
+
+    def note_open(self, name: bytes, thread: int) -> None:
+        """Python's first listing of a folder was for an import only if the next file that it opens is a module."""
+        for path in self._possible_imports.pop(thread, ()):
+            if not is_code(name):
+                self._use_listing(path, ListingUse.SEARCH)
+
+    def conclude(self) -> None:
+        """Call it when the task has ended."""
+        for thread in list(self._possible_imports):
+            self.note_open(b"", thread)
 
     def has_listed_whole(self, folder: bytes) -> bool:
         """Whether a program is going through all entries of a folder, rather than looking for one."""
@@ -132,23 +153,28 @@ class TaskRecord:
             return ListingUse.WHOLE
         if any(map(_SHELL.fullmatch, names)):
             return ListingUse.PATTERN
-        if any(map(_PYTHON.fullmatch, names)) and (thread, path) not in self._importers and self._has_modules(path):
+        is_first = any(map(_PYTHON.fullmatch, names)) and (thread, path) not in self._importers
+        if is_first and self._has_modules(path, thread):
+            self._possible_imports.setdefault(thread, set()).add(path)
             self._importers.add((thread, path))
             return ListingUse.IMPORT
         return ListingUse.SEARCH
 
-    def _has_modules(self, path: bytes) -> bool:
-        return path == self.observed.folder or any(
+    def _has_modules(self, path: bytes, thread: int) -> bool:
+        return (path == self.observed.folder and bool(_WITHOUT_SCRIPT.match(_read_arguments(thread)))) or any(
             seen.endswith(b".py") and os.path.dirname(seen) == path for seen in reversed(self.observed.paths)
         )
 
     def note_creation(self, path: bytes, mode: int, thread: int) -> None:
         """Note that a thread makes something under a name that is free."""
+        self.note_open(b"", thread)
         listing = self.observed.listings.get(os.path.dirname(path))
         if listing is not None and listing.use is not ListingUse.IMPORT:
             self.depend(path, None, Dependence.STATUS)
-        if stat.S_ISDIR(mode) and _accepts_existing_folders(thread):
-            self.observed.shared_folders.append(path)
+        if stat.S_ISDIR(mode):
+            self.lookups_before_mkdir[path] = self._lookups[path]
+            if self._lookups[path] <= 1 and _accepts_existing_folders(thread):
+                self.observed.shared_folders.append(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
         """A program can ask an open file for its size. A shell and `tee` do not."""
@@ -171,8 +197,10 @@ def _name_program(thread: int) -> list[bytes]:
 
 
 def _accepts_existing_folders(thread: int) -> bool:
-    with contextlib.suppress(OSError):
-        if b"mkdir" in _name_program(thread):
-            with open(f"/proc/{thread}/cmdline", "rb", buffering=0) as file:
-                return bool(re.search(rb"\0(-v*p|--parents)", file.read()))
-    return False
+    return b"mkdir" in _name_program(thread) and bool(re.search(rb"\0(-v*p|--parents)", _read_arguments(thread)))
+
+
+def _read_arguments(thread: int) -> bytes:
+    with contextlib.suppress(OSError), open(f"/proc/{thread}/cmdline", "rb", buffering=0) as file:
+        return file.read()
+    return b""

@@ -62,7 +62,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
-from meshwit.peer.system.home import PROMISED_FOLDER, default_folder
+from meshwit.peer.system.home import PROMISED_FOLDER
 from meshwit.peer.system.wakefulness import awake_while
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import first_package_change
@@ -247,7 +247,7 @@ class JobEngine:
             pool_options=self._pool_options,
             sandbox=settings.sandbox,
             environments_bytes=settings.environments_bytes,
-            private=[default_folder(), *([settings.journal] if settings.journal else [])],
+            private=[settings.journal] if settings.journal else [],
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(self.device, self.mesh)

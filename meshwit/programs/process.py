@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import shutil
 import subprocess
@@ -14,21 +15,28 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, Protocol
 
+from meshwit.lazy import lazy_module
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
 
+_psutil = lazy_module("psutil")
+
+_POLL_S: Final = 0.01
 TERMINATE_S: Final = 0.5
 """Between the request to end, at a timeout, and the kill."""
 LINGER_S: Final = 3.0
-"""Time for processes that outlive the shell, such as those of `> >(gzip > log.gz)`."""
+"""Time for processes that outlive the shell, such as those of `> >(gzip > log.gz)`. It starts again while they work."""
+BUSY_SHARE_MIN: Final = 0.05
+"""Of one core. An idle server or a monitor that the command has not stopped uses less."""
 
 
 class ProcessEnd(NamedTuple):
-    """How a process ended; `code` is negative for a signal."""
+    """How a process ended; `code` is negative for a signal. See `RunReply` for the rest."""
 
     code: int
     timed_out: bool
     left_processes: bool
+    was_group_killed: bool
 
 
 class RunningProcess(Protocol):
@@ -110,16 +118,43 @@ def run_process(
             timer.start()
             stack.callback(timer.join)
             stack.callback(timer.cancel)
+        deadline = time.monotonic() + (timeout_s or math.inf)
         code = process.wait()
-        if launcher is not None:  # it also finds those that have left the group
-            is_left = launcher.end_descendants(LINGER_S if code >= 0 else 0)
-            return ProcessEnd(code, timed_out.is_set(), is_left and code >= 0)
         until = time.monotonic() + (LINGER_S if code >= 0 else 0)
-        while (is_left := SYSTEM.group_exists(process.pid)) and time.monotonic() < until:
-            time.sleep(0.01)
-        if is_left:
+        is_left = was_group_killed = code >= 0 and _await_group(process.pid, deadline, timed_out)
+        if launcher is not None:  # it also finds those that have left the group
+            is_left = launcher.end_descendants(max(_POLL_S, until - time.monotonic()))
+        elif SYSTEM.group_exists(process.pid):
             SYSTEM.end_group(process.pid, force=True)
-        return ProcessEnd(code, timed_out.is_set(), is_left and code >= 0)
+        return ProcessEnd(
+            code, timed_out.is_set(), left_processes=is_left and code >= 0, was_group_killed=was_group_killed
+        )
+
+
+def _await_group(group: int, deadline: float, timed_out: threading.Event) -> bool:
+    """Wait until a process group has ended or is idle. Returns whether processes are left."""
+    used: dict[int, float] = {}
+    due = time.monotonic() + LINGER_S
+    while SYSTEM.group_exists(group):
+        if time.monotonic() > due:
+            before, used, due = used, _measure_group(group), time.monotonic() + LINGER_S
+            if sum(seconds - before.get(pid, 0.0) for pid, seconds in used.items()) < BUSY_SHARE_MIN * LINGER_S:
+                return bool(used)
+            if time.monotonic() > deadline:
+                timed_out.set()
+                return True
+        time.sleep(_POLL_S)
+    return False
+
+
+def _measure_group(group: int) -> dict[int, float]:
+    """The processor time of each living member, including that of its ended children."""
+    used = {}
+    for member in SYSTEM.list_group(group):
+        with contextlib.suppress(_psutil.Error, OSError):
+            if member.status() != _psutil.STATUS_ZOMBIE:
+                used[member.pid] = sum(member.cpu_times()[:4])
+    return used
 
 
 @contextlib.contextmanager

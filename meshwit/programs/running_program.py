@@ -81,6 +81,7 @@ class RunningProgram:
             seconds=time.monotonic() - began,
             device=host.name,
             left_processes=ended.left_processes,
+            was_group_killed=ended.was_group_killed,
             timed_out=ended.timed_out,
             proof=self.proof,
             missing_locales=self.missing_locales,

@@ -141,6 +141,9 @@ class Settlement:
             outcome = check_findings(attempt) or Discard(
                 DiscardReason.FAILURE, f"failed on {reply.device} ({reply.failure})"
             )
+        elif reply.was_group_killed and attempt.is_finished and (deleted := attempt.list_deleted()):
+            cause = f"it deleted {shown(deleted[0])}, and left processes running that had to be killed"
+            return f"{NOT_APPLIED}: {cause}; let the command wait for them, or stop them"
         elif reserved := sorted(self._reserved & attempt.changes.keys()):
             outcome = Discard(DiscardReason.CONFLICT, f"changed {shown(reserved[0])}, as other runs do", reserved)
         else:

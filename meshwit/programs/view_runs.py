@@ -118,6 +118,7 @@ class _KeptView:
             raise NoViewError(self._failure[0]) from None
         if isinstance(source := self._source, RemoteFiles):
             self._view.guard_local_services(lambda query: source.link.ask(query))
+            self._view.guard_shared_memory()
         self._view.launcher.watch_instructions(is_needed=not job.caller.instruction_sets <= list_instruction_sets())
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
@@ -143,7 +144,7 @@ class _KeptView:
             except OSError as reason:
                 view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
             view.on_fault = lambda: None
-            changes, observed, read_blocks, _ = view.finish(program.packer, has_processes=False)
+            changes, observed, read_blocks, *_ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
         if observed.fault and observed.fault.kind not in (

@@ -236,6 +236,10 @@ class OperatingSystem(ABC):
         """Whether a process group has members; False where there are no groups."""
         return False
 
+    def list_group(self, group: int) -> list[psutil.Process]:
+        """The members of a process group; none where there are no groups."""
+        return []
+
     def user_id(self) -> int:
         """The number of the user; 0 where users have none."""
         return 0

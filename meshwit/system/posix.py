@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     import subprocess
     import termios
     import tty
+
+    import psutil
 else:
+    psutil = lazy_module("psutil")
     ctypes, fcntl, mmap, resource, select = map(lazy_module, ("ctypes", "fcntl", "mmap", "resource", "select"))
     shlex, socket, subprocess, termios, tty = map(lazy_module, ("shlex", "socket", "subprocess", "termios", "tty"))
 
@@ -73,6 +76,14 @@ class Posix(OperatingSystem):
         except OSError:
             return False
         return True
+
+    def list_group(self, group: int) -> list[psutil.Process]:
+        members = []
+        for pid in psutil.pids():
+            with suppress(OSError, psutil.Error):
+                if os.getpgid(pid) == group:
+                    members.append(psutil.Process(pid))
+        return members
 
     @contextmanager
     def guard_group(self, group: int) -> Iterator[None]:

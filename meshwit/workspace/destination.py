@@ -18,12 +18,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
+from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import copy_ownership
 from meshwit.system.leases import is_open_for_writing
 from meshwit.workspace import undo
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, content_size, describe_status, open_content
-from meshwit.workspace.folder_listing import staging_name
+from meshwit.workspace.folder_listing import is_internal_name, staging_name
 from meshwit.workspace.journal import FolderJournal
 from meshwit.workspace.observations import CurrentFiles, FileStatus, find_outdated
 from meshwit.workspace.paths import below, have_same_start, link_destination, listed_spelling, parents, shown, status_of
@@ -49,6 +50,10 @@ from meshwit.workspace.validation import (
     validate,
 )
 
+_file_locks = lazy_module("meshwit.system.mounting.file_locks")  # it exists only on Linux
+
+LOCKED_S: Final = 0.3
+"""An attempt is repeated in place if a file stays locked this long. Another job's commit should take less."""
 _WRITES: Final = FileAction.PUT, FileAction.APPEND
 _JUNCTION_BIT: Final = 0x20000000
 
@@ -111,6 +116,14 @@ class Destination:
         """
         if discard := check_findings(attempt) or self._check_paths(attempt):
             return discard
+        try:
+            locks = _exclude_lock_holders(attempt)
+        except BlockingIOError as error:
+            return Discard(DiscardReason.LOCKED, f"opened {shown(error.filename)}, which another program has locked")
+        with locks:
+            return self._commit(attempt, label, record)
+
+    def _commit(self, attempt: Attempt, label: str, record: CompletionRecord) -> AppliedAttempt | Discard:
         if not attempt.changes:
             with FOLDER_LOCK:
                 if discard := _check_observations(attempt):
@@ -168,6 +181,8 @@ class Destination:
                 for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
                     plan.stage(file, self._store)
                 with FOLDER_LOCK:
+                    if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
+                        return describe_conflict(edited)
                     notes = journal.commit(plan.transaction, record.write)
         except (OverflowError, ValueError) as reason:
             return Discard(DiscardReason.UNUSABLE, f"returned invalid changes ({reason})")
@@ -184,6 +199,16 @@ class Destination:
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)
         return AppliedAttempt(verdict, plan.conflicts + notes, [step.path for step in plan.transaction.placed])
 
+    def _find_edited(self, transaction: Transaction, current: dict[bytes, CurrentPath]) -> list[bytes]:
+        """The files to be replaced that have changed during staging, which takes seconds for a large output."""
+        taken = (step.path for step in transaction.taken if step.path in current)
+        return [
+            path
+            for path in taken
+            if current[path].entry.kind is EntryKind.FILE
+            and describe_status(status_of(self._folder / os.fsdecode(path))).version != current[path].entry.version
+        ]
+
     def _look_up(self, path: bytes, attempt: Attempt) -> CurrentPath:
         file = self._folder / os.fsdecode(path)
         if (status := status_of(file)) is None:
@@ -199,7 +224,7 @@ class Destination:
             has_result=bool(change and may_collide and self._has_result(file, entry, change)),
             has_other_names=entry.kind is EntryKind.FILE and status.st_nlink > 1,
             is_from_job=path in self._written,
-            is_being_written=bool(change and change.source == path and change.content) and is_open_for_writing(file),
+            is_being_written=_is_being_written(file, path, attempt),
         )
 
     def _has_result(self, file: Path, now: PathEntry, change: PathEntry) -> bool:
@@ -363,9 +388,31 @@ class _TransactionPlan:
         return ABSENT_ENTRY if (current.listed_as or path) in self._vacated or path in self._vacated else current.entry
 
 
+def _is_being_written(file: Path, path: bytes, attempt: Attempt) -> bool:
+    change, read = attempt.changes.get(path), attempt.findings.read
+    if not (change and change.source == path and change.content is not None and is_open_for_writing(file)):
+        return False
+    is_update = read is None or path in read
+    return is_update or (attempt.can_repeat and not SYSTEM.is_on_network(file.parent))  # there, all files seem open
+
+
+def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
+    """A lock in a view does not meet those of other programs, so the attempt must count while they hold none."""
+    if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
+        return contextlib.ExitStack()
+    paths = attempt.observations.list_lockable(attempt.changes)
+    changing = {
+        attempt.observations.lengthen(path) for path, change in attempt.changes.items() if not change.is_empty_file
+    }
+    locks: contextlib.ExitStack = _file_locks.exclude_lock_holders(
+        paths, LOCKED_S, is_writer=bool(attempt.changes), changing=changing
+    )
+    return locks
+
+
 def _check_observations(attempt: Attempt) -> Discard | None:
     """An attempt that cannot be repeated keeps what it has, beside what others have written."""
-    if attempt.observations is None or attempt.keeps_conflicts or not attempt.is_finished:
+    if attempt.observations is None or not attempt.can_repeat:
         return None
     now = CurrentFiles(_find_version, _list_names)
     outdated = find_outdated(attempt.observations, attempt.changes, attempt.known, now)
@@ -382,7 +429,7 @@ def _find_version(path: bytes) -> FileStatus | None:
 
 def _list_names(path: bytes) -> list[bytes]:
     try:
-        return os.listdir(path)
+        return [name for name in os.listdir(path) if not is_internal_name(name)]
     except (OSError, ValueError):
         return []
 

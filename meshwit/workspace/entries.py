@@ -76,6 +76,11 @@ class PathEntry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
     same_as: bytes = b""
 
     @property
+    def is_empty_file(self) -> bool:
+        """Whether it is a file that is known to have no content, as a lock file."""
+        return self.kind is EntryKind.FILE and self.content == b"" and not self.same_as
+
+    @property
     def version(self) -> tuple[int, int, int, int]:
         """Equal if the path has not changed. The time of a folder does not count, since its contents do."""
         return self.kind, self.mode, self.size, 0 if self.kind is EntryKind.FOLDER else self.modified_ns

@@ -41,7 +41,7 @@ LISTED_MAX: Final = 100_000
 UNASKED_BYTES_MAX: Final = 2 * 10**9
 """A run that missed more than this is repeated where the data is."""
 _NOT_FOR_PROGRAMS: Final = (".DS_Store", ".directory", IGNORE_FILE)
-_STAGING_NAME: Final = re.compile(r"\.[0-9a-f]{32}\.part")
+_INTERNAL_NAME: Final = re.compile(r"\.[0-9a-f]{32}\.part|" + re.escape(KEPT_FOLDER))
 
 Listing: TypeAlias = dict[str, os.stat_result]
 
@@ -49,6 +49,11 @@ Listing: TypeAlias = dict[str, os.stat_result]
 def staging_name() -> str:
     """A new name for a temporary file that listings leave out."""
     return f".{uuid.uuid4().hex}.part"
+
+
+def is_internal_name(name: str | bytes) -> bool:
+    """Whether a name is that of staged or kept files, which no task may come across."""
+    return name[0] in (".", ord(".")) and bool(_INTERNAL_NAME.fullmatch(os.fsdecode(name)))
 
 
 class Audience(enum.IntEnum):
@@ -213,10 +218,10 @@ class FolderListing:
     def _scan(self, path: str) -> Listing:
         found = {}
         prefix = "" if path == "." else f"{path}/"
-        skipped = (KEPT_FOLDER,) if self._audience >= Audience.HOME else (KEPT_FOLDER, CACHE_FOLDER)
+        skipped = () if self._audience >= Audience.HOME else (CACHE_FOLDER,)
         with os.scandir(self._folder / path) as entries:
             for entry in entries:
-                if entry.name not in skipped and not _STAGING_NAME.fullmatch(entry.name):
+                if entry.name not in skipped and not is_internal_name(entry.name):
                     with contextlib.suppress(FileNotFoundError):
                         found[prefix + entry.name] = entry.stat(follow_symlinks=False)
         return dict(sorted(found.items()))

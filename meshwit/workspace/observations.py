@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
-from meshwit.workspace.paths import is_bytecode
+from meshwit.workspace.paths import is_bytecode, is_code
 
 MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES = 1, 2, 4, 8, 16
 """The bits of `FileStatus.rights`. The first three are those of access(2)."""
@@ -99,6 +99,7 @@ class ViewFaultKind(enum.IntEnum):
     RECALLED = 5
     PROCESSOR = 6
     SERVICE = 7
+    MEMORY = 8
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):
@@ -122,6 +123,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
     paths: dict[bytes, Observation] = {}
     listings: dict[bytes, ObservedListing] = {}
     shared_folders: list[bytes] = []
+    opened_folders: set[bytes] = set()
     fault: ViewFault | None = None
 
     def shorten(self, path: bytes) -> bytes:
@@ -136,6 +138,15 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         """What the attempt saw at these paths of changes."""
         found = ((path, self.paths.get(self.lengthen(path))) for path in paths)
         return {path: seen.status.as_entry() if seen and seen.status else ABSENT_ENTRY for path, seen in found}
+
+    def list_lockable(self, changed: Container[bytes]) -> list[bytes]:
+        """The files and folders that the attempt has opened, and so may have locked."""
+        files = [
+            path
+            for path, seen in self.paths.items()
+            if not is_code(path) and (seen.dependence is Dependence.CONTENT or self.shorten(path) in changed)
+        ]
+        return [*files, *(self.opened_folders - self.listings.keys())]
 
     def was_read(self, path: bytes) -> bool:
         """Whether the attempt read the earlier content at the path of a change."""

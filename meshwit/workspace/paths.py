@@ -36,6 +36,11 @@ def is_bytecode(path: bytes) -> bool:
     return CACHE_FOLDER.encode() in path.split(b"/")
 
 
+def is_code(path: bytes) -> bool:
+    """True for Python's modules and for shared libraries."""
+    return path.endswith((b".py", b".pyc", b".so")) or b".so." in path
+
+
 def status_of(path: Path | bytes) -> os.stat_result | None:
     """The result of `lstat`; None if nothing has that name. Raises OSError."""
     try:

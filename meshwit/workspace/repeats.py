@@ -171,7 +171,7 @@ class RepeatPolicy:
             return RunPlace.IN_PLACE
         if is_new and self._may_send(discard.paths):
             return RunPlace.ANYWHERE
-        return RunPlace.IN_PLACE if reason is DiscardReason.SPECIAL else RunPlace.HOME
+        return RunPlace.IN_PLACE if reason in (DiscardReason.SPECIAL, DiscardReason.LOCKED) else RunPlace.HOME
 
     def accept(self, course: RunCourse, attempt: Attempt, approval: Approval, device: str, failure: Hashable) -> None:
         """Learn from an attempt that counts. `failure` identifies how it failed; None if it succeeded."""

@@ -34,6 +34,8 @@ class DiscardReason(enum.Enum):
     UNUSABLE = "returned changes that could not be applied"
     PRIVATE = "needed a private file"
     SERVICE = "used a service of this device"
+    LOCKED = "opened a file that another program had locked"
+    MEMORY = "used this device's /dev/shm"
     SERVING = "lost access to files"
     RECALLED = "waited for files while this device was idle"
     NO_VIEW = "needed something that a view lacks"
@@ -47,6 +49,7 @@ _OF_FAULTS: Final = {
     ViewFaultKind.UNSUPPORTED: DiscardReason.NO_VIEW,
     ViewFaultKind.SPECIAL: DiscardReason.SPECIAL,
     ViewFaultKind.SERVICE: DiscardReason.SERVICE,
+    ViewFaultKind.MEMORY: DiscardReason.MEMORY,
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
     ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
 }
@@ -126,6 +129,11 @@ class Attempt(NamedTuple):
         )
 
     @property
+    def can_repeat(self) -> bool:
+        """Whether a conflict discards it."""
+        return self.is_finished and not self.keeps_conflicts
+
+    @property
     def sees_all(self) -> bool:
         """Whether nothing was kept from it."""
         return self.is_home or self.observations is not None
@@ -136,6 +144,14 @@ class Attempt(NamedTuple):
         changed = {part for path in self.changes for part in (*parents(path), path)}
         return changed | {path for path in self.findings.read or () if path in self.seen} if changed else changed
 
+    def list_deleted(self) -> list[bytes]:
+        """The files that it has deleted, and not moved."""
+        sources = {change.source for change in self.changes.values()}
+        gone = (path for path, change in self.changes.items() if change.kind is EntryKind.ABSENT)
+        return [
+            path for path in gone if path not in sources and self.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
+        ]
+
 
 class CurrentPath(NamedTuple):
     """One path of the caller's folder, now.
@@ -145,7 +161,7 @@ class CurrentPath(NamedTuple):
         has_result: the file already has the content that the attempt produced.
         has_other_names: it has hard links.
         is_from_job: a concurrent task of the job wrote it.
-        is_being_written: another process has it open for writing, as a live database is.
+        is_being_written: the attempt wrote to it, and another process has it open for writing, as with a live log.
     """
 
     entry: PathEntry = ABSENT_ENTRY
@@ -190,15 +206,12 @@ def validate(attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> Approval
 
 def find_unexplained_deletion(attempt: Attempt) -> bytes:
     """A deleted file after which no output is named, so that it may have been moved out of sight; or empty."""
-    sources = {change.source for change in attempt.changes.values()}
     stems: set[bytes] = set()
     for path, change in attempt.changes.items():
         if change.kind is EntryKind.FILE:  # only its name and its new folders can be named after an input
             stems.update(_stem(name) for name in (*parents(path), path) if name in attempt.changes)
-    for path, change in attempt.changes.items():
-        was_file = attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
-        is_deleted = change.kind is EntryKind.ABSENT and was_file and path not in sources
-        if is_deleted and not any(_stem(name) in stems for name in (*parents(path), path) if name in attempt.changes):
+    for path in attempt.list_deleted():
+        if not any(_stem(name) in stems for name in (*parents(path), path) if name in attempt.changes):
             return path
     return b""
 
@@ -245,16 +258,12 @@ class _Validation:
             }
         except _InvalidError as error:
             return error.discard
-        if self._can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
+        if self._attempt.can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
             inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
             self._conflicts += [path for path in inputs if not self._is_unchanged(path)]
         if self._conflicts:
             return describe_conflict(self._conflicts)
         return Approval(actions, self._overwritten)
-
-    @property
-    def _can_repeat(self) -> bool:
-        return self._attempt.is_finished and not self._attempt.keeps_conflicts
 
     def _check_moves(self) -> None:
         if len(self._sources) < len(self._moves):
@@ -359,6 +368,8 @@ class _Validation:
             self._overwritten.add(path)
         if path in self._sources or (now.kind is EntryKind.ABSENT and (is_overwrite or self._is_unchanged(path))):
             return FileAction.PUT
+        if change.source == path and change.is_empty_file and now.kind is EntryKind.FILE and not now.size:
+            return FileAction.SET_ATTRIBUTES  # a lock file must keep its inode
         if self._is_state_of_tool(path):
             return None if current.has_result else FileAction.PUT
         if self._is_unchanged(path):
@@ -366,12 +377,12 @@ class _Validation:
             if path in attempt.replaceable or (attempt.is_finished and not is_rival):
                 if current.has_other_names and change.source == path:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which has hard links")
-                if current.is_being_written and change.source == path and not is_overwrite:
+                if current.is_being_written:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {shown(path)}, which a program has open")
                 return FileAction.PUT
         elif is_bytecode(path) or (current.has_result and not now.size):
             return None
-        elif not is_overwrite and self._can_repeat:
+        elif not is_overwrite and self._attempt.can_repeat:
             return self._conflict(path, None)
         return None if current.has_result else FileAction.KEEP_BOTH
 
@@ -399,7 +410,7 @@ class _Validation:
         return path in attempt.overwritten and (is_new or self._read is None or path in self._read_back)
 
     def _conflict(self, path: bytes, otherwise: FileAction | None) -> FileAction | None:
-        if self._can_repeat:
+        if self._attempt.can_repeat:
             self._conflicts.append(path)
         return otherwise
 
@@ -419,7 +430,7 @@ class _Validation:
         """True if the path exists only as another spelling of one that the attempt removed."""
         other = self._attempt.changes.get(self._current[path].listed_as)
         return (
-            other is not None and other.kind is EntryKind.ABSENT and self._can_repeat
+            other is not None and other.kind is EntryKind.ABSENT and self._attempt.can_repeat
         )  # else the deletion may be dropped
 
     def _seen(self, path: bytes) -> PathEntry:

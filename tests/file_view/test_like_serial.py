@@ -41,5 +41,5 @@ def test_two_hosts_equal_a_serial_run(seeds):
             del desk.caller.variables[RECALL_VARIABLE]
         counts = compare(desk, seeds, here=False)
     assert counts["independent runs on d1"] > counts["independent runs"] / 10
-    assert counts["calls in view"]
+    assert counts["calls in view"] and counts["dependent repeats"]
     assert len(seeds) < 1000 or counts.get("independent repeats", 0) < 0.02 * counts["independent runs"]

@@ -8,6 +8,7 @@ from tests.file_view.user_hosts import desk_of
 from tests.workspace.generated_jobs import describe
 
 POLL = "for n in 1 2 3 4 5 6 7 8 9; do [ -e a.won ]; sleep 0.3; done"
+EITHER_WINS = "if [ ! -e a.won -a -e b.won ]; then mv b.won a.won; fi"
 COUNT = "n=$(cat ../.cache/n || echo 0); sleep 1; echo $((n + 1)) > ../.cache/n"
 CASES = {
     "a link becomes a folder": ("mkdir real; echo x > real/x; ln -s real l", ["rm l; cp -r real l"]),
@@ -44,6 +45,6 @@ def test_a_command_equals_the_loop(desk, name):
         shell = desk.shell(f"{name} {runner[:2]}/work")
         (shell.folder.parent / "commands").write_text("".join(f"{command}\n" for command in commands))
         desk.give()
-        output = shell(f"{setup}; {runner} < ../commands").stdout
+        output = shell(f"{setup}; {runner} < ../commands && {EITHER_WINS}").stdout
         results.append((output, describe(shell.folder.parent)))
     assert results[1] == results[0]

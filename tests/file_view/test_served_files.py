@@ -36,6 +36,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="views need Linu
 if sys.platform == "linux":
     from meshwit.file_view.caller_files import CallerFiles
     from meshwit.file_view.exports import ExportedFiles
+    from meshwit.file_view.prefetch import PrefetchAdvisor
 
 
 def ask_for(file, status_of=None):
@@ -48,6 +49,7 @@ def test_attack_private_files_are_not_served(tmp_path):
         home / name
         for name in (".ssh/id", ".netrc", "dotfiles/key", "vault/aws/config", "mesh/key", "models/token", "work/x/y")
     ]
+    private.append(home / "disk/.meshwit-undo/job/kept")
     for file in (*private, work / "public"):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text("secret" if file in private else "public")
@@ -84,7 +86,10 @@ def test_a_run_that_needs_a_private_file_runs_at_home(both, desk):
     ]
 
 
-def test_attack_only_the_owners_devices_are_served_and_only_during_a_job(loopback):  # noqa: F811
+def test_attack_only_the_owners_devices_are_served_and_only_during_a_job(loopback, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(loopback / "config"))
+    (other_key := loopback / "config/meshwit/machines/attic/key.pem").parent.mkdir(parents=True)
+    other_key.write_text("secret")
     (file := loopback / "file").write_text("content")
 
     async def main():
@@ -112,6 +117,7 @@ def test_attack_only_the_owners_devices_are_served_and_only_during_a_job(loopbac
             await until(lambda: ada.parts.is_own(bob.id), "they have one owner")
             assert await ask(ask_for(file)) == [b"content"]
             assert await ask(ask_for(next(ada.home.rglob("*key*")))) == []
+            assert await ask(ask_for(other_key)) == []
             engine.leader_service.append(job, [], last=True)
             await job.ended.wait()
             assert await ask(ask_for(file)) == []
@@ -131,3 +137,13 @@ def test_attack_another_persons_device_cannot_claim_a_view(tmp_path):
     for reply in (RunReply(changes=planted, observations=TaskObservations(), proof="guess"), RunReply(changes=planted)):
         course = Settlement(folder, "job").settle(prepared, pack(reply, (), store), "1")
         assert course.cause and not (tmp_path / "planted").exists()
+
+
+def test_a_device_is_offered_once_what_two_tasks_have_read(tmp_path):
+    for name in ("model", "first", "second", ".netrc"):
+        (tmp_path / name).write_text(name)
+    advisor = PrefetchAdvisor(ExportedFiles(os.fsencode(tmp_path), {"HOME": str(tmp_path)}, []), b"")
+    for own in ("first", "second"):
+        advisor.note_task(ask_for(tmp_path / name).file for name in ("model", ".netrc", own))
+    assert advisor.suggest_shared("den") == [ask_for(tmp_path / "model").file]
+    assert advisor.suggest_shared("den") == []

@@ -33,7 +33,11 @@ def list_processes(desk, word):
 
 
 def await_reader(desk):
-    wait_for(lambda: any(found.name() == "sleep" for found in list_processes(desk, "2.01")), "a run reads")
+    wait_for(lambda: list_sleepers(desk), "a run reads")
+
+
+def list_sleepers(desk):
+    return [found for found in list_processes(desk, "2.01") if found.name() == "sleep"]
 
 
 def start_reading(shell, desk):
@@ -49,7 +53,11 @@ def check_sum(shell):
 
 def test_a_file_that_is_edited_while_a_run_reads_it(away, desk):
     process = start_reading(away, desk)
+    [sleeper] = list_sleepers(desk)
+    sleeper.suspend()
     away("head -c 30M /dev/urandom | dd of=big conv=notrunc")
+    with contextlib.suppress(psutil.NoSuchProcess):  # reading ahead may have met the change
+        sleeper.resume()
     assert "1 attempt used a file that changed meanwhile" in away.finish(process).stderr
     check_sum(away)
 
@@ -58,7 +66,9 @@ def test_a_file_that_is_edited_while_a_run_reads_it(away, desk):
 @pytest.mark.parametrize("victim", ["launcher.py", "worker_main"])
 def test_a_server_that_dies(away, desk, victim):
     process = start_reading(away, desk)
-    for found in list_processes(desk, victim):
+    victims = list_processes(desk, victim)
+    assert victims
+    for found in victims:
         found.kill()
     away.finish(process)
     check_sum(away)

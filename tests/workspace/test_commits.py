@@ -21,7 +21,10 @@ from meshwit.programs.served_folder import Describe, ServedFolder
 from meshwit.pycall.worker.folder_mirror import FolderMirror
 from meshwit.workspace import undo
 from meshwit.workspace.copies import Workspace
+from meshwit.workspace.destination import Destination
+from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry, StoredContent, describe_status
 from meshwit.workspace.journal import recover
+from meshwit.workspace.validation import Attempt, DiscardReason
 from tests.mesh.devices import wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell
@@ -249,3 +252,22 @@ def test_a_journal_of_a_later_format_is_left_alone(tmp_path):
     header.write_bytes(header.read_bytes().replace(b"format\x01", b"format\x02"))
     done = subprocess.run([sys.executable, "-m", "meshwit", "undo", "job"], capture_output=True, text=True)
     assert done.returncode and header.exists() and undo.count_kept_bytes(journal)
+
+
+def test_an_edit_during_staging_is_not_replaced(tmp_path):
+    """The new content comes through a pipe, so staging lasts until the edit is made."""
+    (work := tmp_path / "work").mkdir()
+    (file := work / "a").write_text("old")
+    store = BlobStore(tmp_path / "blobs")
+    content = ContentPacker(store, 0).data(b"result")
+    (pipe := content.bind(store).path).unlink()
+    os.mkfifo(pipe)
+    change = PathEntry(EntryKind.FILE, StoredContent(content.hash, 0))
+    attempt = Attempt({b"a": change}, {b"a": describe_status(file.stat())}, is_home=True)
+    with subprocess.Popen(["sh", "-c", 'exec > "$0"; echo edited > "$1"; echo result', pipe, file]) as editor:
+        try:
+            outcome = Destination(work, store, "job").apply(attempt, "1")
+        finally:
+            editor.kill()
+    assert file.read_text() == "edited\n" and list(work.iterdir()) == [file]
+    assert outcome.reason is DiscardReason.CONFLICT

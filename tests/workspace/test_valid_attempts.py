@@ -255,7 +255,7 @@ def test_a_scratch_name_works_in_parallel(shell, ending):
     times = list(map(float, done.stdout.split()))
     spans = sorted(zip(times[::2], times[1::2], strict=True))
     assert sum(later[0] < earlier[1] for earlier, later in itertools.pairwise(spans)) >= 2
-    assert "attempts" not in done.stderr
+    assert "attempts" not in done.stderr  # one repeat shows that the runs overwrite the file
 
 
 @long
@@ -413,3 +413,18 @@ def test_git_works_in_its_repository(tmp_path, option):
     shell("git init -q; git -c user.name=n -c user.email=n commit -q --allow-empty -m first")
     done = shell(f"each {option} 'git log --format=%s # {{}}' ::: 1 2 3 4 5 6")
     assert done.stdout == "first\n" * 6 and "in place" not in done.stderr
+
+
+@long
+def test_a_process_that_outlives_its_shell_finishes_its_work(shell):
+    script(shell, "data = sys.stdin.read()\nwhile time.process_time() < 4: pass\nopen(name, 'w').write(data)")
+    assert shell("seq 3 > a; each 'cat {} > >(python3 s.py {}.new) && rm {}' ::: a; cat a*").stdout == "1\n2\n3\n"
+
+
+@long
+@pytest.mark.parametrize(
+    "command", ["cat {} > >((sleep 60; gzip) > {}.gz);", "(sleep 60; gzip) < {} > {}.gz & sleep 1;"]
+)
+def test_an_input_stays_if_its_reader_is_killed(shell, command):
+    assert "had to be killed" in shell(f"echo 1 > a; each '{command} rm {{}}' ::: a", 1).stderr
+    assert shell.files() == {"a": b"1\n"}

@@ -104,9 +104,10 @@ class JobNotices:
         if self.leftovers:
             lines.append(f"kept from unfinished runs, and possibly incomplete: {list_some(self.leftovers)}")
         if destination.kept_files:
+            reversible = "the runs that did not work in place" if self._in_place else "the job"
             lines.append(
                 f"{count_text(destination.kept_files, 'file')} replaced or deleted; "
-                f"for {KEPT_DAYS} days, this reverses the job: meshwit undo {destination.job}"
+                f"for {KEPT_DAYS} days, this reverses {reversible}: meshwit undo {destination.job}"
             )
         return lines
 

@@ -74,7 +74,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         open_store: opens the job store, or raises StoreError; None stores no jobs.
         past: remembers jobs whose results are gone; None remembers none.
         store: the files behind `blobs`; None in simulations.
-        private: meshwit's folders with keys, which no view may read.
+        private: this peer's folders with keys, which no view may read.
         find_file: a blob's local file by hash and size, if present.
         wall: Unix time.
         functions: packages whose functions tasks may call by name.

@@ -42,6 +42,7 @@ from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.folders import ViewRequest
+from meshwit.peer.system.home import find_homes
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.served_folder import stored_contents
@@ -58,7 +59,7 @@ class _ServedJob:
 
     def __init__(self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path]) -> None:
         self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
-        self._files = ExportedFiles(self.folder, variables, [*own, undo_folder()])
+        self._files = ExportedFiles(self.folder, variables, [*own, *find_homes(), undo_folder()])
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
         self.commits: CallCommits | None = None
         self.may_recall = variables.get(RECALL_VARIABLE) != "off"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -32,10 +33,14 @@ PROMISED_FOLDER: Final = "results"
 
 def default_folder() -> Path:
     """`MESHWIT_HOME`, or the system's folder for a user's configuration; see `machine_folder`."""
-    chosen = os.environ.get(HOME_VARIABLE, "").strip()
-    if chosen:
-        return machine_folder(Path(chosen).expanduser().absolute())
-    return machine_folder(Path(platformdirs.user_config_dir("meshwit", appauthor=False, roaming=False)))
+    return machine_folder(next(find_homes()))
+
+
+def find_homes() -> Iterator[Path]:
+    """The folders that may hold this user's keys, also those of other machines. The one in use comes first."""
+    if chosen := os.environ.get(HOME_VARIABLE, "").strip():
+        yield Path(chosen).expanduser().absolute()
+    yield Path(platformdirs.user_config_dir("meshwit", appauthor=False, roaming=False))
 
 
 def machine_folder(home: Path) -> Path:

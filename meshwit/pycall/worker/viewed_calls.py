@@ -56,7 +56,7 @@ class ViewedCalls:
         self._step: object = None
         self._refusal = ""
         self._locked: set[bytes] = set()
-        self._shared_folders: list[str] = []
+        self._shared_folders: dict[str, int] = {}
         self._searched: set[str] = set()
         sys.addaudithook(self._audit)
 
@@ -108,11 +108,11 @@ class ViewedCalls:
             raise ForeignFileError(self._refusal)
         if not self._flag[0]:
             return
-        shared = [os.fsencode(os.path.realpath(folder)) for folder in self._shared_folders]
+        shared = {os.fsencode(os.path.realpath(folder)): lookups for folder, lookups in self._shared_folders.items()}
         searched = set(map(os.path.realpath, self._searched))
         imports = [folder for folder in map(_resolve, sys.path) if folder not in searched]
         end = CallEnd(has_raised, is_abandoned, sorted(self._locked), shared, imports)
-        self._locked, self._shared_folders, self._searched = set(), [], set()
+        self._locked, self._shared_folders, self._searched = set(), {}, set()
         if fault := self._ask("finish", tuple(end))[1]:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
@@ -136,8 +136,8 @@ class ViewedCalls:
             if not (is_import or isinstance(arguments[0], int)):
                 self._searched.add(os.path.abspath(os.fsdecode(arguments[0] or ".")))
         elif event == "os.mkdir":
-            if _accepts_existing_folder() and not isinstance(arguments[0], int):
-                self._shared_folders.append(os.path.abspath(os.fsdecode(arguments[0])))
+            if (depth := _count_tolerant_frames()) and not isinstance(arguments[0], int):
+                self._shared_folders.setdefault(os.path.abspath(os.fsdecode(arguments[0])), depth)
         elif event == PROGRAM_FILE or (arguments in SHARED_STATE and _is_sent_by_program()):
             self._refusal = f"shares {arguments[0]} with its caller" if event == PROGRAM_FILE else SHARES
             raise ForeignFileError(self._refusal)
@@ -148,11 +148,14 @@ def _resolve(folder: object) -> str:
     return os.path.realpath(folder) if isinstance(folder, str) else ""
 
 
-def _accepts_existing_folder() -> bool:
-    """Whether `os.makedirs` or `Path.mkdir` is making one with `exist_ok`, or as the parent of another."""
-    frame = sys._getframe(2)
-    is_parent = frame.f_back is not None and frame.f_back.f_code is frame.f_code
-    return frame.f_code.co_name in ("makedirs", "mkdir") and (is_parent or frame.f_locals.get("exist_ok") is True)
+def _count_tolerant_frames() -> int:
+    """The depth of recursion at which `os.makedirs` or `Path.mkdir` makes a folder that may exist; otherwise 0."""
+    frame, depth = sys._getframe(2), 1
+    if frame.f_code.co_name not in ("makedirs", "mkdir"):
+        return 0
+    while frame.f_back is not None and frame.f_back.f_code is frame.f_code:
+        frame, depth = frame.f_back, depth + 1
+    return depth if depth > 1 or frame.f_locals.get("exist_ok") is True else 0
 
 
 def _is_sent_by_program() -> bool:

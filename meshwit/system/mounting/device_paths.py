@@ -13,6 +13,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 KERNEL_FOLDERS: Final = (b"/proc", b"/sys", b"/dev")
+SHARED_MEMORY: Final = b"/dev/shm"
 SYSTEM_FOLDERS: Final = (b"/usr", b"/etc", b"/bin", b"/sbin", b"/lib", b"/lib32", b"/lib64", b"/libx32", b"/nix/store")
 DRIVER_FOLDER: Final = b"/.meshwit-drivers"
 _SERVICES: Final = (

@@ -1,37 +1,82 @@
-"""Takes the locks that a task has taken in its view, on the caller's own files."""
+"""Takes the locks that a task has or may have taken in its view, on the caller's own files."""
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
 import os
+import stat
 import struct
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-_WHOLE_FILE: Final = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+LOCK_FILE_BYTES_MAX: Final = 64
+"""A file that is only a lock holds a process id at most."""
+HELD_MAX: Final = 100
+"""Further files are only tested, since each needs a descriptor."""
+_WHOLE_FILE: Final = struct.Struct("h30x")
 _RETRY_S: Final = 0.002
 
 
-@contextlib.contextmanager
-def hold_file_locks(paths: Iterable[bytes], patience_s: float) -> Iterator[None]:
+def hold_file_locks(paths: Iterable[bytes], patience_s: float) -> contextlib.ExitStack:
     """Lock existing files against both `flock` and `lockf`: all or none, so nobody deadlocks. Raises OSError."""
+    return _lock_all([partial(_lock, path) for path in paths], patience_s)
+
+
+def exclude_lock_holders(
+    paths: Iterable[bytes], patience_s: float, *, is_writer: bool, changing: Container[bytes]
+) -> contextlib.ExitStack:
+    """Keep other programs from locking files exclusively; a writer also keeps them from sharing mere lock files.
+
+    Files that this process has open are left out: closing another descriptor would release its `lockf` locks. Those
+    that it is `changing` are only tested, since a lock on an SMB share would stop that too.
+
+    Raises:
+        BlockingIOError: its `filename` stays locked.
+    """
+    found = _identify(paths)
+    if found:
+        for own in _identify(b"/proc/self/fd/" + name for name in os.listdir(b"/proc/self/fd")):
+            found.pop(own, None)
+    steps = [
+        partial(
+            _share,
+            path,
+            is_exclusive=is_writer and size <= LOCK_FILE_BYTES_MAX,
+            is_held=place < HELD_MAX and path not in changing,
+        )
+        for place, (size, path) in enumerate(sorted(found.values()))
+    ]
+    return _lock_all(steps, patience_s)
+
+
+def _identify(paths: Iterable[bytes]) -> dict[tuple[int, int], tuple[int, bytes]]:
+    """The size and one path of each file and folder, by disk and inode."""
+    found = {}
+    for path in paths:
+        with contextlib.suppress(OSError, ValueError):
+            if stat.S_IFMT((status := os.stat(path)).st_mode) in (stat.S_IFREG, stat.S_IFDIR):
+                found[status.st_dev, status.st_ino] = status.st_size, path
+    return found
+
+
+def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_s: float) -> contextlib.ExitStack:
     until = time.monotonic() + patience_s
     while True:
         with contextlib.ExitStack() as stack:
             try:
-                for path in paths:
-                    _lock(path, stack)
+                for lock in steps:
+                    lock(stack)
             except BlockingIOError:
                 if time.monotonic() > until:
                     raise
             else:
-                yield
-                return
+                return stack.pop_all()
         time.sleep(_RETRY_S)
 
 
@@ -41,4 +86,17 @@ def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     if is_writable:
         with contextlib.suppress(PermissionError):  # NFS has one kind of lock, which is now held
-            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _WHOLE_FILE)
+            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_WRLCK))
+
+
+def _share(path: bytes, stack: contextlib.ExitStack, *, is_exclusive: bool, is_held: bool) -> None:
+    with contextlib.ExitStack() as briefly:
+        try:
+            (stack if is_held else briefly).callback(os.close, descriptor := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_RDLCK))
+            fcntl.flock(descriptor, (fcntl.LOCK_EX if is_exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            error.filename = path
+            raise
+        except OSError:  # it is gone or unreadable, or its disk has no such locks
+            return

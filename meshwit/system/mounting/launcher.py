@@ -8,6 +8,7 @@ It obeys the process at the other end of a socket, which serves the mount:
 
     ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
     ("enter", [(source, target), ...])          -> ("entered",)
+    ("cover", folder, lower, kept)              -> ("covered",), with a descriptor; see `LauncherLink.cover`
     ("intercept",)                              -> ("intercepting",), with a descriptor for `local_services`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
@@ -148,6 +149,32 @@ class ViewLauncher:
         sys.path.clear()
         self._root = os.open("/", os.O_RDONLY | os.O_DIRECTORY)
         return ("entered",)
+
+    def _cover(self, folder: bytes, lower: bytes, kept: Sequence[bytes]) -> None:
+        """Overlays in user namespaces need Linux 5.11. A failure leaves the folder as it was."""
+        with contextlib.ExitStack() as descriptors, contextlib.ExitStack() as mounts:
+
+            def hold(path: bytes, flags: int) -> int:
+                descriptors.callback(os.close, descriptor := os.open(path, flags))
+                return descriptor
+
+            def mount(kind: bytes, options: bytes) -> None:
+                _call("mount", kind, folder, kind, ctypes.c_ulong(_MS_NOSUID_NODEV), options)
+                mounts.callback(_call, "umount2", folder, _MNT_DETACH)
+
+            sources = {path: b"/proc/self/fd/%d" % hold(path, os.O_PATH) for path in kept}
+            mount(b"tmpfs", b"")
+            os.mkdir(upper := folder + b"/upper")
+            os.mkdir(work := folder + b"/work")
+            written = hold(upper, os.O_RDONLY)
+            mount(b"overlay", b"userxattr,lowerdir=%s,upperdir=%s,workdir=%s" % (lower, upper, work))
+            for path, source in sources.items():
+                os.makedirs(path if os.path.isdir(source) else os.path.dirname(path), exist_ok=True)
+                if not os.path.exists(path):
+                    os.mknod(path)
+                _call("mount", source, path, None, ctypes.c_ulong(_MS_RBIND), None)
+            mounts.pop_all()
+            send_message(self._channel, ("covered",), [written])
 
     def _intercept(self) -> None:
         """Have every `connect` wait for the server. Before Linux 5.5, it could not let one go on."""

@@ -94,6 +94,10 @@ class LauncherLink:
         """Put paths of this device over paths of the mount, which then becomes the root."""
         self._ask(("enter", list(binds)))
 
+    def cover(self, folder: bytes, lower: bytes, kept: Sequence[bytes]) -> int:
+        """Replace a folder, but for the `kept` paths in it, by a tmpfs over `lower`. Returns the tmpfs's descriptor."""
+        return self._ask(("cover", folder, lower, list(kept)))[1][0]
+
     def intercept_connects(self) -> int:
         """A descriptor for `answer_connects`, which must serve it from now on."""
         return self._ask(("intercept",))[1][0]
