@@ -20,12 +20,18 @@ while not os.path.exists("{gate}"):
 data = b"x" * (300 << 20)
 time.sleep(60 if open("{log}").read() == "x" else 0)
 """
-JOB = "Job:Main(String:command) { MapCollection:runs = Grid.ForEach(x in [1]) => Program.Run(command, x); }"
+JOB = """
+Job:Main(String:command, String:shared)
+{
+    MapCollection:runs = Grid.ForEach(x in [1]) => Program.Run(command, x, local: [shared]);
+}
+"""
 
 
 @pytest.mark.long
 def test_a_killed_process_tree_moves_to_the_larger_device(tmp_path):
-    log, gate, folder = tmp_path / "log", tmp_path / "gate", tmp_path / "job"
+    (shared := tmp_path / "shared").mkdir()  # elsewhere, what an attempt writes stays in its view
+    log, gate, folder = shared / "log", shared / "gate", tmp_path / "job"
     folder.mkdir()
     code = GROWS.format(log=log, gate=gate).encode().hex()  # a visible path would keep the run at home
 
@@ -38,7 +44,7 @@ def test_a_killed_process_tree_moves_to_the_larger_device(tmp_path):
                 engines.append(await stack.enter_async_context(engine))
                 engine._pool.memory_max_bytes = engine.capabilities["memory"] = mib << 20
             command = shlex.join(["python3", "-c", f"exec(bytes.fromhex('{code}'))"])
-            job, mesh = Watched(engines[0], JOB, command, roots=(folder,)), SmallMesh(engines)
+            job, mesh = Watched(engines[0], JOB, command, str(shared), roots=(folder,)), SmallMesh(engines)
             await until(log.exists, "it runs at home")
             for other in engines[1:]:
                 mesh.link(engines[0], other)
