@@ -122,6 +122,8 @@ class ViewFilesystem:
         else:
             self.entry_s = ENTRY_S
             self.cached_names[folder, name] = node
+            if node.status and not node.content and name.endswith((b".py", b".pyc")):
+                return self.examine(node.number)  # Python always does, which would be a request per file
         return self._describe(node, is_watched=not (node.is_system or node.is_folder))
 
     def forget(self, node: int, lookups: int) -> None:

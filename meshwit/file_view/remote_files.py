@@ -190,6 +190,10 @@ class RemoteFiles:
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:
         """See `FileSource`."""
         known, at = self._names.get(path, (None, 0.0))
+        if known and not at and isinstance(status := self._statuses.get(path), FileStatus):
+            # An earlier task's listing holds if the folder had not changed when this task looked it up.
+            at = time.monotonic() if 0 < known.changed_ns == status.changed_ns else 0.0
+            self._names[path] = known, at
         if known is None or is_fresh or time.monotonic() - at > NAMES_CURRENT_S or not at:
             known = self.link.ask(ListNames(path, known.changed_ns if known else 0)).names or known
             assert known is not None
