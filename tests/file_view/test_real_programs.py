@@ -41,9 +41,10 @@ def compare_runs(shell, command, inputs, before=":"):
 def compare_calls(shell, program):
     """Run a program that prints whether its results are right, and where each call ran."""
     (shell.folder / "main.py").write_text(program)
-    is_right, *places = shell("python main.py").stdout.split()
+    done = shell("python main.py")
+    is_right, *places = done.stdout.split()
     print(f"{places.count('True')} of {len(places)} calls on the other device")
-    assert is_right == "True" and places.count("True") >= len(places) / 3
+    assert is_right == "True" and places.count("True") >= len(places) / 3, done.stderr
 
 
 @needs("ffmpeg")

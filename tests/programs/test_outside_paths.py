@@ -184,6 +184,21 @@ def test_an_initializer_uses_the_files_of_the_caller(run, value, places):
     assert run(ONES, main).stdout == f"{sorted((4, place) for place in places)}\n"
 
 
+def test_dask_is_not_limited_to_the_cores_of_its_caller(run):
+    pytest.importorskip("dask")
+    main = """
+        import dask
+        def span():
+            began = time.time()
+            time.sleep(1)
+            return began, time.time()
+        with dask.config.set(num_workers=1), meshwit.Executor() as pool:
+            spans = sorted(dask.compute(*(dask.delayed(span)() for _ in range(8)), scheduler=pool))
+        print(any(later[0] < earlier[1] for earlier, later in zip(spans, spans[1:])))
+    """
+    assert run("", main).stdout == "True\n"
+
+
 def test_a_dask_merge_keeps_all_rows(run):
     pytest.importorskip("dask.dataframe")
     main = """

@@ -45,6 +45,8 @@ from meshwit.pycall.worker.grouped_calls import FlatCalls
 Function = str | Callable[..., Any]
 _AHEAD_SHARE_MAX: Final = 1 / 16
 """Fraction of memory for arguments that `map` reads ahead from a generator."""
+_SUBMITTED_PER_SLOT: Final = 8
+"""With fewer, the job always seems about to end, so slower devices get nothing. More keep more of Dask's results."""
 
 
 class Executor(FuturesExecutor):
@@ -105,6 +107,7 @@ class Executor(FuturesExecutor):
         self._needs = _checked(
             StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
         )
+        self._tasks_max = max_workers
         self._lock = threading.Lock()
         self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
@@ -120,6 +123,11 @@ class Executor(FuturesExecutor):
     def _broken(self) -> str | bool:
         """Why no more calls can run, or False, as in the standard library's executors."""
         return self._streams.broken or False
+
+    @property
+    def _max_workers(self) -> int:
+        """How many calls Dask submits at a time. Otherwise it would go by the cores of this device."""
+        return self._tasks_max or _SUBMITTED_PER_SLOT * max(1, self.slots)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
