@@ -99,7 +99,7 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
             for number, item in zip(assign.numbers, items, strict=True)
         ]
         if runs.lacks_local_path:
-            step.judge = None
+            step.judge = PeerId("")
     return msgspec.structs.replace(assign, items=items)
 
 
