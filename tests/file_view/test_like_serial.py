@@ -8,7 +8,6 @@ import sys
 import pytest
 
 from meshwit.file_view.support import RECALL_VARIABLE
-from meshwit.workspace.validation import DiscardReason
 from tests.file_view.user_hosts import desk_of
 
 long = pytest.mark.long
@@ -43,9 +42,4 @@ def test_two_hosts_equal_a_serial_run(seeds):
         counts = compare(desk, seeds, here=False)
     assert counts["independent runs on d1"] > counts["independent runs"] / 10
     assert counts["calls in view"] and counts["dependent repeats"]
-    # Some cases read ignored files or fail on purpose. Those runs must move to the caller's device.
-    required = sum(
-        counts.get(f"independent repeats: {reason.value}", 0)
-        for reason in (DiscardReason.PRIVATE, DiscardReason.FAILURE)
-    )
-    assert len(seeds) < 1000 or counts.get("independent repeats", 0) - required < 0.02 * counts["independent runs"]
+    assert len(seeds) < 1000 or counts.get("independent repeats", 0) < 0.02 * counts["independent runs"]
