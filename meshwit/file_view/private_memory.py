@@ -17,7 +17,9 @@ from meshwit.workspace.observations import ViewFaultKind
 from meshwit.workspace.paths import shown
 
 MEMORY_PROBE: Final = b"/.meshwit-memory"
-_OF_PROCESSES: Final = re.compile(r"sem\.|__KMP_|psm_|pymp?-|torch_|joblib_memmapping_|nccl-|cuda\.|rocm_smi_|lttng-")
+_OF_PROCESSES: Final = re.compile(
+    r"sem\.|__KMP_|psm_|pymp?-|torch_\d+_\d|joblib_memmapping_|nccl-|cuda\.shm|rocm_smi_|lttng-"
+)
 """Libraries keep these for their own processes."""
 
 
