@@ -30,6 +30,7 @@ SHARED = {
     "meshwit.outcome",
     "meshwit.model.activity_warnings",
     "meshwit.model.borrowed_work",
+    "meshwit.model.delivery",
     "meshwit.model.ids",
     "meshwit.model.number_ranges",
     "meshwit.model.job_environment",

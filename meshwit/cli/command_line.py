@@ -62,8 +62,31 @@ JOB_OPTIONS: dict[str, tuple[Any, object]] = {
         Annotated[bool, Option("--keep-unchecked", help="Use borrowed results that cannot be checked.")],
         False,
     ),
+    "detach": (Annotated[bool, Option("--detach", help="Print the job's id and return; the mesh runs it.")], False),
+    "requires": (Annotated[str, Option(metavar="CONDITION", help="Use only such devices: 'ffmpeg>=5'.")], ""),
+    "cores": (Annotated[int, Option(min=0, metavar="N", help="Cores that each item uses.")], 0),
+    "memory": (Annotated[str, Option(metavar="SIZE", help="Memory that each item uses: 4GB.")], ""),
+    "gpus": (Annotated[int, Option(min=0, metavar="N", help="Whole GPUs that each item uses.")], 0),
+    "gpu_memory": (Annotated[str, Option(metavar="SIZE", help="Memory that each item uses on a shared GPU.")], ""),
+    "resources": (
+        Annotated[list[str], Option("--resource", metavar="NAME[=N]", help="A named resource, such as a licence.")],
+        None,
+    ),
+    "timeout": (Annotated[str, Option(metavar="TIME", help="Stop an item after this time: 90, 10m.")], ""),
+    "retries": (Annotated[int, Option(min=0, metavar="N", help="Try a failing item up to N more times.")], 0),
+    "on_end": (
+        Annotated[str, Option(metavar="COMMAND", help="Run this when the job ends; or `notify`, or a webhook URL.")],
+        "",
+    ),
 }
 """Type and default of each field of `JobOptions`. A command's own option of the same name takes precedence."""
+
+
+class Without:
+    """In `Annotated[JobOptions, Without("every")]`, the fields that a command cannot honour and does not offer."""
+
+    def __init__(self, *fields: str) -> None:
+        self.fields = fields
 
 
 class DescribedCommand(click.Command):
@@ -152,12 +175,13 @@ def _command(name: str, function: Callable[..., None], settings: Mapping[str, An
     signature = inspect.signature(function).parameters
     context = [each for each in signature if hints[each] is click.Context]
     lists = {each for each in signature if get_origin(_plain(hints[each])) is list}
-    queue = next((each for each in signature if getattr(hints[each], "__name__", "") == "JobOptions"), "")
-    grouped = [each for each in JOB_OPTIONS if queue and each not in signature]
+    queue = next((each for each in signature if getattr(_plain(hints[each]), "__name__", "") == "JobOptions"), "")
+    omitted = {field for note in get_args(hints.get(queue)) if isinstance(note, Without) for field in note.fields}
+    grouped = [field for field in JOB_OPTIONS if queue and field not in signature and field not in omitted]
 
     def call(**given: Any) -> None:
         if queue:
-            given[queue] = hints[queue](**{each: given.pop(each) for each in grouped})
+            given[queue] = _plain(hints[queue])(**{each: given.pop(each) for each in grouped})
         for each in context:
             given[each] = click.get_current_context()
         for each in lists:

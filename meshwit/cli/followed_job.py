@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from meshwit.cli.delivered_job import follow_delivered
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
@@ -29,6 +30,7 @@ from meshwit.client.jobs.results import collect
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
+from meshwit.model.delivery import JobKind
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
@@ -54,18 +56,25 @@ def follow_attached(
     *,
     resumed: bool = False,
     ambiguity: str = "",
-) -> ExitCode:
+    fetches: bool = False,
+) -> int:
     """Follow the job to its end, then print and write its results. A signal only detaches.
 
     Args:
         resumed: the job had finished as in `view` and was resumed, keeping earlier results.
         ambiguity: why it may not be the latest, for `--json`.
+        fetches: see `write_results`.
 
     Raises:
         CommandError: the job cannot be followed, or a named result does not exist.
     """
     with in_process_peer() as block:
-        code = _followed(client, view, options, home, resumed=resumed, ambiguity=ambiguity)
+        if view.program or view.kind in ("", JobKind.SCRIPT):
+            code: int = _followed(client, view, options, home, resumed=resumed, ambiguity=ambiguity)
+        elif (ended := follow_delivered(client, view, options, home, fetches=fetches)) is None:
+            code = _left(view, options)
+        else:
+            code = ended
         block.patient = code is not ExitCode.CANCELLED
     return code
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 else:
     subprocess = lazy_module("subprocess")
 
-Out = Annotated[Path, Option(metavar="FOLDER", help="Folder for results that are files.")]
+Out = Annotated[Path | None, Option(metavar="FOLDER", help="Write the files of the job to this folder.")]
 Only = Annotated[list[str] | None, Option(metavar="NAME", help="Only this result; can be repeated.")]
 AsJsonEvents = Annotated[bool, Option("--json", help="Print one JSON object; with --watch, one per event.")]
 Watch = Annotated[bool, Option("--watch", help="Report every event, also without a terminal.")]
@@ -55,6 +55,8 @@ class ResultOptions(NamedTuple):
     as_json: bool = False
     watch: bool = False
     quiet: bool = False
+    given_out: Path | None = None
+    """`out`, if the user has named it."""
 
 
 def checked(options: ResultOptions) -> ResultOptions:

@@ -62,7 +62,7 @@ class AdoptedVariables(NamedTuple):
 
 
 class CallerEnvironment(msgspec.Struct, frozen=True):
-    """A command's environment. Kept only in the local peer's memory, and sent only to its owner's file views.
+    """A command's environment. It is in no job record, and is sent only to its owner's devices.
 
     Attributes:
         variables: environment variables.

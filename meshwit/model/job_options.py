@@ -1,4 +1,4 @@
-"""A job's place in the queue: the options that a user gives, and the ticket that travels with the job."""
+"""The options that a user gives for any kind of job, and the ticket that travels with the job."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PRIORITY_MAX: Final = 1_000_000
 
 
 class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Queue options of a submission.
+    """The options of a submission, as they were written; `stream_needs` parses those for its tasks.
 
     Attributes:
         title: shown in lists instead of the job's name.
@@ -22,6 +22,12 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         borrow: also use the devices that other meshes lend. They can read the work.
         verify_all: recompute every borrowed result, instead of a sample.
         keep_unchecked: use borrowed results even if nothing of them can be checked, because the work is random.
+        detach: the submitter does not wait for it.
+        requires: a condition for the devices.
+        cores, memory, gpus, gpu_memory, resources: what each item uses.
+        timeout: for one item: seconds, or as `10min`.
+        retries: further tries for an item that fails.
+        on_end: a command, a webhook URL or `notify`, for when it has ended and its results have arrived.
     """
 
     title: str = ""
@@ -32,6 +38,21 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     borrow: bool = False
     verify_all: bool = False
     keep_unchecked: bool = False
+    detach: bool = False
+    requires: str = ""
+    cores: int = 0
+    memory: str | int = ""
+    gpus: int = 0
+    gpu_memory: str | int = ""
+    resources: tuple[str, ...] | dict[str, int] = ()
+    timeout: str | float = ""
+    retries: int = 0
+    on_end: str = ""
+
+    @property
+    def is_unattended(self) -> bool:
+        """True if the job must be able to run without its submitter."""
+        return self.detach or self.is_scheduled
 
     @property
     def is_scheduled(self) -> bool:
@@ -46,6 +67,8 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
             raise ValueError("--keep-unchecked needs --borrow")
         if len(self.title) > TITLE_CHARS_MAX or not self.title.isprintable():
             raise ValueError(f"a title is one line of at most {TITLE_CHARS_MAX} characters")
+        if self.retries < 0:
+            raise ValueError(f"the number of retries cannot be {self.retries}")
         if abs(self.priority) > PRIORITY_MAX:
             raise ValueError(f"a priority is between {-PRIORITY_MAX} and {PRIORITY_MAX}, not {self.priority}")
 
@@ -63,6 +86,7 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
         interactive: it is a Python program's calls, which run beside the owner's first job instead of queueing.
         name: of the job in its script, or of the program.
         part_of: for the later streams of a program, the id under which all of them are listed.
+        kind: its `JobKind`; empty if it has no `DeliveryTerms`.
     """
 
     device: str
@@ -73,3 +97,4 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     interactive: bool = False
     name: str = ""
     part_of: str = ""
+    kind: str = ""

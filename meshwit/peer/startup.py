@@ -35,6 +35,8 @@ from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
+from meshwit.peer.delivery.delivery_service import DeliveryService
+from meshwit.peer.delivery.routes import delivery_routes
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.exchange.service import ExchangeService
 from meshwit.peer.jobs.awaited_frames import deliver_again
@@ -52,6 +54,7 @@ from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_
 from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.people.routes import people_routes
+from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.queue.cluster_watch import watch_clusters
 from meshwit.peer.queue.queued_jobs import QueuedJobs
 from meshwit.peer.queue.scheduled_jobs import ScheduledJobs
@@ -173,8 +176,9 @@ async def running_parts(
             JobEngine(installed(), settings, profile.key.id, own.profile.name, parts)
         )
         monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
+        deliveries = DeliveryService(engine, parts.bulletin, home.folder, profile.folder)
         scheduled = ScheduledJobs(
-            engine, parts.bulletin, parts.policy, parts.online, parts.roster.stores_jobs, event_feed.tell
+            engine, parts.bulletin, parts.policy, parts.online, parts.roster.stores_jobs, event_feed.tell, deliveries
         )
         jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
         jobs.on_resumed = partial(deliver_again, home.folder)
@@ -208,12 +212,14 @@ async def running_parts(
             routes=[
                 *people_routes(parts.people, jobs, parts.limits),
                 *upload_routes(jobs, engine.blobs),
+                *delivery_routes(deliveries, scheduled),
                 *exchange.routes,
             ],
             usage=monitor.usage,
         )
         await control.start()
         stack.push_async_callback(control.close)
+        parts.spawn(deliveries.run())
         yield parts, exchange
 
 
@@ -314,6 +320,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         | ({ENDS_AT: int(options.ends_at)} if options.ends_at else {})
         | device_supply(options.resources or {}, known_gpus().found).capabilities()
         | view_capabilities()
+        | {ANSWERS_CALLS: True}
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )

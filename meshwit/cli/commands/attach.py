@@ -19,7 +19,7 @@ app = CommandLine()
 @app.command()
 def attach(
     job: JobName,
-    out: Out = Path(),
+    out: Out = None,
     only: Only = None,
     as_json: AsJsonEvents = False,
     watch: Watch = False,
@@ -28,7 +28,7 @@ def attach(
     home: Home = None,
 ) -> None:
     """Follow a job as `meshwit run` does, and write its results here. Ctrl-C stops following; the job continues."""
-    options = checked(ResultOptions(tuple(only or ()), out, as_json, watch, quiet))
+    options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet, given_out=out))
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant, ambiguity = find_job_with_warning(job, client)
         meant = wait_for_leader(client, meant)

@@ -12,8 +12,6 @@ from typing import Annotated, Final
 
 import click
 
-from meshwit.bench.durations import parse_duration
-from meshwit.bench.resources import parse_resources
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
 from meshwit.client import console
@@ -33,6 +31,7 @@ from meshwit.file_view.support import resolve_local_paths
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.programs.caller_folder import CommandOptions
 
 app = CommandLine()
@@ -100,7 +99,6 @@ def each(
     block: Annotated[str, Option("--block", "--block-size", "--blocksize", metavar="SIZE", help="For --pipe.")] = "1M",
     halt: Annotated[str, Option("--halt", "--halt-on-error", metavar="RULE", help="Stop early: now,fail=1.")] = "never",
     retries: Annotated[int, Option(min=0, metavar="N", help="Try a failing run N times in all.")] = 1,
-    timeout: Annotated[str, Option(metavar="TIME", help="Kill a run after this time: 90, 10m.")] = "",
     joblog: Annotated[str, Option(metavar="FILE", help="Write a line for each ended run.")] = "",
     resume: Annotated[bool, Option("--resume", help="Skip the runs that are recorded.")] = False,
     resume_failed: Annotated[bool, Option("--resume-failed", help="Skip the runs that succeeded.")] = False,
@@ -127,16 +125,7 @@ def each(
         bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with outside effects.")
     ] = False,
     duplicates: Annotated[bool, Option("--duplicates", help="Let a slow run start again on a faster device.")] = False,
-    requires: Annotated[str, Option(metavar="CONDITION", help="Use only such devices: 'ffmpeg>=5'.")] = "",
-    cores: Annotated[int, Option(min=0, metavar="N", help="Cores that each run uses.")] = 0,
-    memory: Annotated[str, Option(metavar="SIZE", help="Memory that each run uses: 4GB.")] = "",
-    gpus: Annotated[int, Option(min=0, metavar="N", help="Whole GPUs that each run uses.")] = 0,
-    gpu_memory: Annotated[str, Option(metavar="SIZE", help="Memory that each run uses on a shared GPU.")] = "",
-    resource: Annotated[
-        list[str] | None, Option(metavar="NAME[=N]", help="A named resource, such as a licence.")
-    ] = None,
     here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,
-    detach: Annotated[bool, Option("--detach", help="Print the job's id, and continue in the background.")] = False,
     plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
     queue: JobOptions = NO_OPTIONS,
     implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
@@ -156,7 +145,7 @@ def each(
     with _errors(), in_process_peer():
         if not (background or dry_run or plan):
             confirm_borrowing(queue)
-        if detach and not (background or dry_run or plan):
+        if queue.detach and not (background or dry_run or plan):
             if here or not first_running():
                 raise CommandError("--detach needs a running peer", "start it: meshwit up")
             job_id, folder = detaching.detach()
@@ -171,13 +160,11 @@ def each(
             include or (),
             variables,
             in_place,
-            parse_duration(timeout, "--timeout") or None,
+            parse_timeout(queue),
             allows_repeats=not no_repeat,
             local_paths=resolve_local_paths(local or ()),
         )
-        needed = parse_resources(
-            cores=cores, memory=memory or 0, gpus=gpus, gpu_memory=gpu_memory or 0, resources=resource or ()
-        )
+        needs = parse_needs(queue) or StreamNeeds()
         given = CommandInputs(InputOptions(
             arguments or (), arg_file or (), table, grid or (), link, "\0" if null else delimiter, colsep, bool(header),
             skip_empty, max_args if group is None else group, fill or many, fill or group is not None, marker, quoted,
@@ -197,7 +184,11 @@ def each(
             job.list_commands()
             return
         streams = job_streams(
-            given.text, options, Placement(requires, needed, duplicates=duplicates, queue=queue), say, here=here
+            given.text,
+            options,
+            Placement(needs.requires, needs.resources, duplicates=duplicates, queue=queue),
+            say,
+            here=here,
         )
 
         def announce(message: str = "") -> None:

@@ -22,7 +22,7 @@ app = CommandLine()
 @app.command()
 def result(
     job: JobName,
-    out: Out = Path(),
+    out: Out = None,
     only: Only = None,
     wait: Annotated[bool, Option("--wait", help="Wait until the job has ended.")] = False,
     as_json: AsJson = False,
@@ -40,6 +40,6 @@ def result(
             far = f": {meant.done:,} of {meant.total:,} items" if meant.total else ""
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"
             raise CommandError(f"{meant.label} has not ended{far}", hint, ExitCode.FAILED)
-        options = ResultOptions(tuple(only or ()), out, as_json, quiet=quiet)
-        code = follow_attached(client, meant, options, home, ambiguity=ambiguity)
+        options = ResultOptions(tuple(only or ()), out or Path(), as_json, quiet=quiet, given_out=out)
+        code = follow_attached(client, meant, options, home, ambiguity=ambiguity, fetches=True)
     raise click.exceptions.Exit(code)

@@ -43,7 +43,7 @@ def resume(
 ) -> None:
     """Resume a paused job. Any other job is resumed from this device and followed: a cancelled job computes the
     rest, a failed or completed one what failed or was skipped and what depends on it. A scheduled job starts now."""
-    options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet))
+    options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet, given_out=out))
     if again and skip:
         raise CommandError("--again and --skip cannot be used together")
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
@@ -53,7 +53,7 @@ def resume(
         if items and meant.state in UNFINISHED:
             raise CommandError(f"--items needs a job that has ended, and {meant.label} is {meant.state}")
         if meant.state == "paused":
-            code = _go_on(client, meant, as_json)
+            code: int = _go_on(client, meant, as_json)
         else:
             client.resume_job(meant.id, decision, parse_ranges(items, "item") or None)
             options = options._replace(out=out_of(meant.id, out, quiet=quiet))

@@ -52,6 +52,10 @@ else:  # needed only where no peer runs
 app = CommandLine()
 _UNDECIDED = "--option-or-parameter."
 
+_SHARED_NAMES = {name: name for name in JOB_OPTIONS.keys() - {"detach", "on_end", "resources"}} | {
+    "resource": "resources"
+}
+"""Words that name a parameter if the script has one, and otherwise this field of `JobOptions`."""
 EPILOG = """\b
 Parameters of the script:
   --frames 1:240          1 to 240, both included; 1:240:10 takes every tenth
@@ -60,8 +64,8 @@ Parameters of the script:
   --fast, --fast false    a Bool
   --param.json x          a parameter with the name of an option above, here `json`;
                           everything after a lone -- is a parameter too
-After SCRIPT, --title, --priority, --at, --after, --every and the options for borrowing set
-a parameter of that name if the job has one; before SCRIPT they are always options.
+After SCRIPT, the options from --title to --retries, except --detach, set a parameter
+of that name if the job has one; before SCRIPT they are always options.
 `meshwit run SCRIPT --help` lists the parameters of that script.
 
 \b
@@ -92,7 +96,7 @@ class ScriptFirst(DescribedCommand):
         words, is_after_script, is_value = list(args), False, False
         for index, word in enumerate(itertools.takewhile("--".__ne__, args)):
             name = word[2:].partition("=")[0].replace("-", "_")
-            if not is_value and is_after_script and word.startswith("--") and name in JOB_OPTIONS:
+            if not is_value and is_after_script and word.startswith("--") and name in _SHARED_NAMES:
                 words[index] = f"{_UNDECIDED}{word[2:]}"
             is_after_script |= not (is_value or word.startswith("--"))
             is_value = not is_value and words[index] in with_value
@@ -125,16 +129,11 @@ def run(
     ] = None,
     here: Annotated[bool, Option("--here", help="Run in this process, on this device alone.")] = False,
     plan: Annotated[bool, Option("--plan", help="Show how the peers would share the work; run nothing.")] = False,
-    detach: Annotated[bool, Option("--detach", help="Print the job's id and return; the mesh runs the job.")] = False,
     keep: Annotated[str, Option(metavar="DURATION", help="How long the mesh keeps the results: 12h, 7d.")] = "1d",
     standbys: Annotated[
         int,
         Option(min=0, max=16, metavar="N", help="Number of standbys: peers that take over if the leader fails."),
     ] = 2,
-    on_end: Annotated[
-        str,
-        Option(metavar="COMMAND", help="Command to run when the job ends; or `notify`, or a webhook URL."),
-    ] = "",
     root: Annotated[
         list[Path] | None,
         Option(metavar="FOLDER", help="Folder that activities may read and write; by default the current one."),
@@ -171,10 +170,10 @@ def run(
         arguments=tuple(context.args),
         here=here,
         plan=plan,
-        detach=detach,
+        detach=queue.detach,
         keep_s=parse_duration(keep, "--keep"),
         standbys=standbys,
-        on_end=on_end,
+        on_end=queue.on_end,
         queue=queue,
         typed=frozenset(
             each.opts[0][2:].replace("-", "_")
@@ -184,9 +183,9 @@ def run(
     )
     if watch and quiet:
         raise CommandError("--watch and --quiet cannot be used together")
-    if watch and detach:
+    if watch and queue.detach:
         raise CommandError("--watch and --detach cannot be used together", "follow it afterwards: meshwit attach JOB")
-    if on_end and (options.alone or not first_running()):
+    if queue.on_end and (options.alone or not first_running()):
         hint = "start it: meshwit up --background" if not options.alone else "leave out --here and --workers"
         raise CommandError("--on-end is handled by the peer of this device, which outlives this command", hint)
     try:
@@ -247,19 +246,26 @@ def _with_queue_options(job: CheckedJob, options: RunOptions) -> RunOptions:
             arguments.append(word)
         elif (field := name.replace("-", "_")) in parameters:
             arguments.append(f"--{name}{equals}{value}")
-        elif isinstance(queue[field], bool):
+        elif isinstance(queue.get(field), bool):
             if equals:
                 raise CommandError(f"--{name} takes no value")
             queue[field] = True
         else:
-            queue[name] = value if equals else next(words, "")
-            if not queue[name] or (not equals and queue[name].startswith("--")):
+            value = value if equals else next(words, "")
+            if not value or (not equals and value.startswith("--")):
                 raise CommandError(f"--{name} needs a value")
-    try:
-        queue["priority"] = int(queue["priority"])
-    except ValueError:
-        raise CommandError(f"--priority: `{queue['priority']}` is not a whole number") from None
+            field = _SHARED_NAMES[field]
+            queue[field] = _parse_like(queue[field], value, name)
     return options._replace(arguments=tuple(arguments), queue=JobOptions(**queue))
+
+
+def _parse_like(earlier: object, text: str, option: str) -> object:
+    if isinstance(earlier, tuple):
+        return (*earlier, text)
+    try:
+        return int(text) if isinstance(earlier, int) else text
+    except ValueError:
+        raise CommandError(f"--{option}: `{text}` is not a whole number") from None
 
 
 def _warn_shadowed_parameters(job: CheckedJob, options: RunOptions) -> None:

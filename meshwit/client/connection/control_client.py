@@ -317,7 +317,7 @@ class ControlClient:
 
     def call(self, route: str, form: type[A], body: dict[str, Any] | None = None) -> A:
         """Get a route, or post a body to it. For routes whose types most commands need not import."""
-        return self._get(route, form) if body is None else self._post(route, body, form, LONG_TIMEOUT_S)
+        return self._get(route, form, LONG_TIMEOUT_S) if body is None else self._post(route, body, form, LONG_TIMEOUT_S)
 
     def _get(self, name: str, form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
         return self.retry_on_restart(lambda: self._called("GET", name, None, form, timeout_s))

@@ -30,7 +30,22 @@ AUTHOR_BYTES_MAX: Final = 8 * 1024 * 1024
 KIND_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit for each kind, so that a flood of one kind cannot displace role changes."""
 KINDS: Final = frozenset(
-    ("role", "device", "limits", "job", "plan", "keep", "done", "usage", "lend", "credit", "exchange", "sponsor")
+    (
+        "role",
+        "device",
+        "limits",
+        "job",
+        "plan",
+        "keep",
+        "done",
+        "usage",
+        "lend",
+        "credit",
+        "exchange",
+        "sponsor",
+        "due",
+        "delivered",
+    )
 )
 """The kinds with a limit of their own. Those of later releases are relayed too, and share one."""
 _OVERHEAD_BYTES: Final = 512

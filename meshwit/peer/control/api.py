@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
+from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.views import (
@@ -190,6 +191,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     unchecked: bool = False
     surroundings: CallerEnvironment | None = None
     queue: JobOptions = NO_OPTIONS
+    delivery: DeliveryTerms | None = None
     guest: str = ""
 
 

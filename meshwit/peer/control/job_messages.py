@@ -23,6 +23,7 @@ from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
+from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
@@ -93,6 +94,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     takes_fragments: bool = False
     brief: bool = False
     queue: JobOptions = NO_OPTIONS
+    delivery: DeliveryTerms | None = None
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):

@@ -133,6 +133,8 @@ class JobNotifier:
             changed = False
             for each in waiting:
                 found = known.get(each.job) or next((one for one in await self._jobs.jobs(each.job)), None)
+                if found is not None and found.is_arriving:
+                    continue
                 if found is not None and found.state in TOLD and found.state != each.told:
                     each.told = found.state
                     changed = True

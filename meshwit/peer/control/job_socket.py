@@ -181,11 +181,11 @@ class JobSocket:
             return await self.jobs.attach(asked.job, outbox.put, asked.after)
         if isinstance(asked, Plan):
             return Planned(await self.jobs.plan(self._submission(asked)))
-        if isinstance(asked, Submit):
-            check_target(asked.on_end)
+        on_end = (asked.on_end or asked.queue.on_end) if isinstance(asked, Submit) else ""
+        check_target(on_end)
         job = await self.jobs.submit(self._submission(asked), outbox.put)
-        if isinstance(asked, Submit) and asked.on_end:
-            self.on_end(job.id, asked.on_end, next(iter(asked.roots), ""))
+        if on_end:
+            self.on_end(job.id, on_end, next(iter(asked.roots), ""))
         return job
 
     async def _stream(self, asked: OpenStream, receive: Receive, send: Send) -> None:
@@ -229,6 +229,7 @@ class JobSocket:
             unchecked=asked.unchecked,
             surroundings=asked.surroundings,
             queue=asked.queue,
+            delivery=asked.delivery,
         )
 
     @contextlib.asynccontextmanager

@@ -353,6 +353,9 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         starts_at: when a waiting or `scheduled` job should start, in seconds since 1970; None if unknown.
         note: for a scheduled job, where it is stored and which runs were missed.
         unverified: borrowed results of the running step that await verification; `done` does not count them.
+        kind: `script`, `render`, `each`, `map` or `train`; empty if unknown.
+        undelivered: it has results that have not reached its submitter yet. They do not expire.
+        is_arriving: it has ended, and this device is writing them to their destination.
     """
 
     id: str = ""
@@ -390,6 +393,9 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     starts_at: float | None = None
     note: str = ""
     unverified: int = 0
+    kind: str = ""
+    undelivered: bool = False
+    is_arriving: bool = False
 
     @property
     def label(self) -> str:

@@ -53,7 +53,7 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.profile import MEMBER
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
+from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport, parse_needs, parse_timeout
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
 from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
@@ -159,6 +159,8 @@ class JobRequests:
         """Lead a new job, and follow it. Raises PeerError."""
         try:
             asked.queue.check()
+            parse_needs(asked.queue)
+            parse_timeout(asked.queue)
         except ValueError as error:
             raise PeerError(str(error)) from None
         if asked.queue.borrow:
@@ -175,19 +177,29 @@ class JobRequests:
         outline = await asyncio.to_thread(outline_of, program, name) if asked.unchecked else None
         self._check_takes_work()
         self.engine.mesh.need_rates(activities_used(program, name))
+        bound = msgspec.structs.replace(asked, job=name, arguments=arguments)
         if asked.queue.is_scheduled:
-            bound = msgspec.structs.replace(asked, job=name, arguments=arguments)
             return await self._schedule(bound, program, on_event, outline)
-        job = self.engine.start(
-            program, name, arguments, on_event,
-            roots=asked.roots, time_limit_s=asked.time_limit_s, memory_max_bytes=asked.memory_max_bytes,
-            safety=Safety(asked.keep_s, asked.standbys), queue=asked.queue, guest=asked.guest,
-        )  # fmt: skip
+        job = self._start(bound, program, on_event)
         if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
             self.set_environment(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
         followed.outline = outline
         return followed
+
+    def _start(self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None]) -> RunningJob:
+        return self.engine.start(
+            program,
+            asked.job,
+            asked.arguments,
+            on_event,
+            roots=asked.roots,
+            time_limit_s=asked.time_limit_s,
+            memory_max_bytes=asked.memory_max_bytes,
+            safety=Safety(asked.keep_s, asked.standbys),
+            queue=asked.queue,
+            guest=asked.guest,
+        )
 
     async def _schedule(
         self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None], outline: JobOutline | None

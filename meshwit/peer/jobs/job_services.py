@@ -26,6 +26,7 @@ from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.replication import LeaderNotice, StandbyRequest, Term
 from meshwit.peer.protocol.software import installed
 from meshwit.peer.remote_jobs.client import RemoteJobsClient
+from meshwit.peer.remote_jobs.peer_calls import PeerCalls
 from meshwit.peer.worker.worker_service import WorkerService
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ class JobServices:
         remote_jobs: follows jobs led by other peers.
         known_jobs: the jobs known locally.
         router: receives other peers' messages.
+        calls: named requests between peers.
         blobs: local and remote blobs.
     """
 
@@ -103,6 +105,8 @@ class JobServices:
         self.router = MessageRouter(
             device.me, self.say, self.worker_service, self.leader_service, replication, self.remote_jobs, device.wall
         )  # fmt: skip
+        self.calls = PeerCalls(device.me, self.say, self.leader_service.workers)
+        self.router.on_call_message = self.calls.received
         self.worker_service.programs.device = device.name
         self._folders: folder_service.FolderService | None = None
         self.worker_service.folder_access = lambda step: self._folder_service().access_for(step)
@@ -171,6 +175,7 @@ class JobServices:
         self.leader_service.close()
         self.worker_service.close()
         self.router.close()
+        self.calls.close()
         for service in (self._folders, self._views, self._environments):
             if service:
                 service.close()
@@ -188,6 +193,7 @@ class JobServices:
         if self.replicated is not None:
             self.replicated.replication.unlinked(peer)
         self.remote_jobs.unlinked(peer)
+        self.calls.unlinked(peer)
         for service in (self._folders, self._views, self._environments):
             if service:
                 service.unlinked(peer)

@@ -351,7 +351,13 @@ class KnownJobs:
 
 def ticket_fields(ticket: JobTicket) -> dict[str, Any]:
     """The fields of a `JobView` that come from the job's ticket."""
-    return {"submitter_id": ticket.device, "title": ticket.title, "priority": ticket.priority, "guest": ticket.guest}
+    return {
+        "submitter_id": ticket.device,
+        "title": ticket.title,
+        "priority": ticket.priority,
+        "guest": ticket.guest,
+        "kind": ticket.kind,
+    }
 
 
 def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float) -> JobView:

@@ -16,6 +16,7 @@ from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse, ViewRequest, ViewResponse
 from meshwit.peer.protocol.messages import PeerMessage
+from meshwit.peer.protocol.peer_calls import PeerCall, PeerCallResult
 from meshwit.peer.protocol.remote_jobs import WatchMessage
 from meshwit.peer.protocol.replication import (
     AppendRecords,
@@ -95,6 +96,7 @@ class MessageRouter:
         self.on_package_message: Callable[..., None] = lambda *_: None
         self.on_folder_message: Callable[..., None] = lambda *_: None
         self.on_view_message: Callable[..., None] = lambda *_: None
+        self.on_call_message: Callable[..., None] = lambda *_: None
         self._loop = asyncio.get_running_loop()
         self._sleeps = SleepDetector(wall)
         self._heartbeat_timer: asyncio.TimerHandle | None = None
@@ -145,6 +147,8 @@ class MessageRouter:
                 self.on_folder_message(peer, message, buffers)
             case ViewRequest() | ViewResponse():
                 self.on_view_message(peer, message, buffers)
+            case PeerCall() | PeerCallResult():
+                self.on_call_message(peer, message, buffers)
             case _:
                 self._followers.received(peer, message, buffers)
 

@@ -26,6 +26,7 @@ from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.offer import reads_table
 from meshwit.lang.runtime.job_tasks import grid_tasks
+from meshwit.model.delivery import JobKind
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import Outcome
@@ -40,10 +41,12 @@ from meshwit.peer.leader.leader_service import LeaderService, new_id
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.protocol.software import RECORDS_FORMAT_2, installed, unlike, wanted_for
+from meshwit.peer.protocol.software import DELIVERY, RECORDS_FORMAT_2, installed, unlike, wanted_for
+from meshwit.peer.protocol.stream_needs import parse_needs, parse_timeout
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
 from meshwit.peer.replication.record_builder import content_of
 from meshwit.peer.replication.records import EndRecord, JobSpec
@@ -78,6 +81,10 @@ class ReplicatedJobs:
         on_term: called for each new job term, with True if its leader asks workers what they hold.
         on_end: called for jobs that finished here, so the local worker can drop their state.
         replication: creates the replication service.
+
+    Attributes:
+        on_lead: each is called before this peer starts or continues a job.
+        on_new_term: each is called when any peer does.
     """
 
     def __init__(
@@ -89,10 +96,12 @@ class ReplicatedJobs:
         replication: Callable[[TakeoverHandler], ReplicationService],
     ) -> None:
         self.replication = replication(self)
+        self.on_lead: list[Callable[[RunningJob, JobSpec], None]] = []
+        self.on_new_term: list[Callable[[str, Term], None]] = []
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = installed(leader_service.owners) | RECORDS_FORMAT_2
+        self._software = installed(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -155,6 +164,10 @@ class ReplicatedJobs:
         has_new_records = any(map(reads_table, used)) or (
             any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(program, job))
         )
+        terms, needs = safety.delivery, parse_needs(queue)
+        if terms is not None:
+            content = msgspec.structs.replace(content, blobs=list(dict.fromkeys([*content.blobs, *terms.blobs])))
+        needs_delivery = terms and (terms.is_private or (queue.is_scheduled and terms.kind != JobKind.SCRIPT))
         spec = JobSpec(
             id=new_id(),
             text=program.text,
@@ -164,13 +177,14 @@ class ReplicatedJobs:
             submitter=self._me,
             submitter_name=self._name,
             started_at=self._wall(),
-            time_limit_s=time_limit_s,
+            time_limit_s=parse_timeout(queue) or time_limit_s,
             memory_max_bytes=memory_max_bytes,
             keep_s=safety.keep_s,
             standbys=safety.standbys,
             software=wanted_for(names, self._leader_service.owners)
             | {"meshwit": meshwit.__version__}
-            | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {}),
+            | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {})
+            | (DELIVERY if needs or needs_delivery else {}),
             file_tasks=file_tasks,
             title=queue.title,
             priority=queue.priority,
@@ -178,6 +192,9 @@ class ReplicatedJobs:
             verify_all=queue.verify_all,
             keep_unchecked=queue.keep_unchecked,
             guest=guest,
+            delivery=terms.without_inputs() if terms else None,
+            needs=needs,
+            after=queue.after,
         )
         return spec, buffers
 
@@ -192,7 +209,7 @@ class ReplicatedJobs:
     ) -> RunningJob:
         """Lead a new job by its specification; `buffers` are those of the arguments."""
         program = program.with_file_tasks(spec.file_tasks)
-        defaults = self._defaults(spec.time_limit_s, spec.memory_max_bytes)
+        defaults = self._settings_of(spec)
         leader = self._leader_service.leader_of(
             program,
             spec.name,
@@ -215,6 +232,9 @@ class ReplicatedJobs:
         self._leader_service.run(running)
         return running
 
+    def _settings_of(self, spec: JobSpec) -> StepSettings:
+        return with_job_needs(self._defaults(spec.time_limit_s, spec.memory_max_bytes), spec.needs)
+
     def _add_job(self, spec: JobSpec, leader: ScriptLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
         running = self._jobs[spec.id] = RunningJob(
             spec.id, leader, None, roots, name=spec.name, recorder=self
@@ -229,6 +249,8 @@ class ReplicatedJobs:
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
         self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)
+        for prepare in self.on_lead:
+            prepare(running, spec)
         return running
 
     def _restart(self, job: str) -> bool:
@@ -286,7 +308,7 @@ class ReplicatedJobs:
             program = self.check_leadable(spec)
             arguments = self._codec.decode(spec.arguments.header, taken.arguments)
             leader = self._leader_service.leader_of(
-                program, spec.name, arguments, self._defaults(spec.time_limit_s, spec.memory_max_bytes),
+                program, spec.name, arguments, self._settings_of(spec),
                 host=self._scripts, replicated_id=spec.id,
                 files_at="" if spec.submitter == self._me else spec.submitter_name,
             )  # fmt: skip
@@ -435,6 +457,8 @@ class ReplicatedJobs:
     def term_changed(self, job: str, term: Term, took_over: bool) -> None:
         """Pass a new term of a job on."""
         self._on_term(job, term, took_over)
+        for notify in self.on_new_term:
+            notify(job, term)
 
     # --- as a `JobRecorder` ------------------------------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from typing import TypeAlias
 
 from meshwit.peer.protocol.environments import PackageRequest, PackageResponse
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse, ViewRequest, ViewResponse
+from meshwit.peer.protocol.peer_calls import PeerCall, PeerCallResult
 from meshwit.peer.protocol.remote_jobs import WatchMessage
 from meshwit.peer.protocol.replication import SuccessionMessage
 from meshwit.peer.protocol.tasks import JobMessage
@@ -20,4 +21,6 @@ PeerMessage: TypeAlias = (
     | PackageResponse
     | ViewRequest
     | ViewResponse
+    | PeerCall
+    | PeerCallResult
 )

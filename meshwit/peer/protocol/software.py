@@ -20,6 +20,8 @@ Software: TypeAlias = dict[str, str]
 RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
 """Required by a job whose records may hold a `codec.ColumnTable`, or a step whose tasks use files. A peer of version
 0.1.0 that joins during the job lacks it, so it declines to be a standby."""
+DELIVERY: Final = {"meshwit-delivery": "1"}
+"""Required by a job that peers up to version 0.1.1 would lead wrongly, since they ignore parts of its `JobSpec`."""
 _OWN: Final = package_of(__name__)
 """Peers of all releases of one meshwit protocol work for each other, so an older one may run what a newer one asks."""
 

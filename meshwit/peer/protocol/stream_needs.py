@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
+from meshwit.bench.durations import parse_duration
+from meshwit.bench.requirements import parse_requirement
 from meshwit.bench.resources import (
     NO_RESOURCES,
     Resources,
+    parse_resources,
 )
+from meshwit.model.job_options import JobOptions
 
 
 class StreamNeeds(msgspec.Struct, frozen=True):
@@ -40,3 +44,22 @@ class StreamReport(msgspec.Struct, frozen=True):
     failed: int = 0
     notes: tuple[str, ...] = ()
     uncounted: int = 0
+
+
+def parse_needs(options: JobOptions) -> StreamNeeds | None:
+    """What the options ask for each task; None if nothing. Raises ValueError."""
+    parse_requirement(options.requires)
+    resources = parse_resources(
+        cores=options.cores,
+        memory=options.memory or 0,
+        gpus=options.gpus,
+        gpu_memory=options.gpu_memory or 0,
+        resources=options.resources,
+    )
+    needs = StreamNeeds(options.requires, options.retries, resources)
+    return None if needs == StreamNeeds() else needs
+
+
+def parse_timeout(options: JobOptions) -> float | None:
+    """The time limit of one task, in seconds. Raises ValueError."""
+    return (parse_duration(str(options.timeout), "--timeout") or None) if options.timeout else None

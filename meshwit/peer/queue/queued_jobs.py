@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.codec import Buffer
 from meshwit.events import FOR_CLUSTER, JobEvent, JobWaiting
 from meshwit.lang import program as ir
 from meshwit.model.display_text import one_line
@@ -19,6 +20,7 @@ from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import JobRun, JobView, PeerError, Submission
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.control.views import SCHEDULED, UNFINISHED, DeviceWork, JobEdit, QueueView
+from meshwit.peer.delivery.private_parts import PrivateJobParts
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.jobs.job_resumer import has_files
@@ -31,6 +33,7 @@ from meshwit.peer.queue.scheduled_jobs import ScheduledJobs
 from meshwit.peer.queue.start_times import AHEAD_MAX_S
 from meshwit.peer.queue.waiting import queue_position, with_waiting
 from meshwit.peer.queue.work_monitor import WorkMonitor
+from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.safety import Safety
 
 EXPLAIN_EVERY_S: Final = 3.0
@@ -53,6 +56,7 @@ class QueuedJobs(JobRequests):
         super().__init__(engine, roster)
         self.monitor = monitor
         self.scheduled = scheduled
+        self.deliveries = scheduled.deliveries
         self._bulletin = bulletin
         self._policy = policy
         self._guest_turn = asyncio.Lock()
@@ -78,24 +82,41 @@ class QueuedJobs(JobRequests):
         if sum(job.state in UNFINISHED and not job.interactive and job.id != resumed for job in own) >= GUEST_JOBS_MAX:
             raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs", "wait for one, or cancel it")
 
+    def _specify(self, asked: Submission, program: ir.Program) -> tuple[JobSpec, Sequence[Buffer]]:
+        assert self.engine.replicated is not None
+        return self.engine.replicated.specify(
+            program,
+            asked.job,
+            asked.arguments,
+            time_limit_s=asked.time_limit_s,
+            memory_max_bytes=asked.memory_max_bytes,
+            safety=Safety(asked.keep_s, asked.standbys, asked.delivery),
+            queue=asked.queue,
+            guest=asked.guest,
+        )
+
+    def _start(self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None]) -> RunningJob:
+        if asked.delivery is None or self.engine.replicated is None:
+            return super()._start(asked, program, on_event)
+        spec, buffers = self._specify(asked, program)
+        self.deliveries.register(spec.id, asked.delivery, asked.queue, PrivateJobParts(asked.surroundings))
+        self.engine.services.router.heartbeat_soon()
+        return self.engine.replicated.begin(spec, program, asked.arguments, buffers, on_event, roots=asked.roots)
+
     async def _schedule(
         self, asked: Submission, program: ir.Program, on_event: Callable[[JobEvent], None], outline: JobOutline | None
     ) -> JobRun:
-        assert self.engine.replicated is not None
         options = asked.queue
         if options.after:
             options = msgspec.structs.replace(options, after=await self._awaited(options.after, asked.guest))
-        spec, buffers = self.engine.replicated.specify(
-            program, asked.job, asked.arguments, asked.time_limit_s, asked.memory_max_bytes,
-            Safety(asked.keep_s, asked.standbys), options, asked.guest,
-        )  # fmt: skip
+        spec, buffers = self._specify(msgspec.structs.replace(asked, queue=options), program)
         plan, notice = await self.scheduled.add(
             spec, buffers, asked.roots, options, asked.surroundings, uses_files=has_files(program, asked.job)
         )
         return ScheduledRun(self, plan, JobScript(spec.text, spec.filename, spec.name), on_event, "", outline, notice)
 
     async def _awaited(self, name: str, guest: str) -> str:
-        """The id of the job that `--after` names; empty if it has completed."""
+        """The id of the job that `--after` names; empty if it has completed, and its files are here."""
         found = [job for job in await self.jobs(name) if guest in ("", job.guest)]
         found = [job for job in found if job.state in UNFINISHED] or found[:1]
         if len(found) != 1:
@@ -107,7 +128,7 @@ class QueuedJobs(JobRequests):
             raise PeerError("a job cannot wait for a repeating job")
         if job.state in ("failed", "cancelled"):
             raise PeerError(f"the job {job.id} is {job.state}", f"continue it first: meshwit resume {job.id}")
-        return job.id if job.state in UNFINISHED else ""
+        return job.id if job.state in UNFINISHED or self.deliveries.is_pending(job.id) else ""
 
     # --- listing -----------------------------------------------------------------------------------------------------
 
@@ -141,13 +162,21 @@ class QueuedJobs(JobRequests):
     def _with_owner(self, view: JobView, ticket: JobTicket, slots: int) -> JobView:
         owner = self._policy.owner_of(ticket)
         leads = view.leader == self.engine.name or view.state not in ("running", "paused", SCHEDULED)
+        problem = self.deliveries.describe_problem(view.id)
+        delay = self.scheduled.delay_of(view.id) if view.id in self.scheduled.timetable.plans else ""
         return msgspec.structs.replace(
-            view, title=one_line(ticket.title, TITLE_CHARS_MAX), priority=ticket.priority, submitter_id=ticket.device,
-            owner=one_line(ticket.guest or owner.name or view.submitter, TITLE_CHARS_MAX), owner_id=owner.id,
+            view,
+            title=one_line(ticket.title, TITLE_CHARS_MAX),
+            priority=ticket.priority,
+            submitter_id=ticket.device,
+            owner=one_line(ticket.guest or owner.name or view.submitter, TITLE_CHARS_MAX),
+            owner_id=owner.id,
             may_steer=self._policy.may_steer(self.engine.me, ticket, leads=leads),
             slots=slots if view.state in UNFINISHED else 0,
-            note=view.note or (self.scheduled.delay_of(view.id) if view.id in self.scheduled.timetable.plans else ""),
-        )  # fmt: skip
+            note=(problem and f"not delivered: {problem}") or view.note or delay,
+            undelivered=view.state not in UNFINISHED and self.deliveries.is_undelivered(view.id),
+            is_arriving=view.state not in UNFINISHED and self.deliveries.is_pending(view.id) and not problem,
+        )
 
     def _with_awaited(self, views: Sequence[JobView]) -> list[JobView]:
         """Describe the jobs that scheduled ones wait for."""

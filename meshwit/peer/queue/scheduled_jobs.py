@@ -20,19 +20,23 @@ from meshwit.outcome import JobState
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.views import SCHEDULED
+from meshwit.peer.delivery.delivery_service import DeliveryService
+from meshwit.peer.delivery.messages import SendingView
+from meshwit.peer.delivery.private_parts import PrivateJobParts
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.known_jobs import ticket_fields
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.queue.start_times import StartTimes, parse_start_times
-from meshwit.peer.queue.timetable import LATE_S, HoldPlan, JobPlan, ReleasePlan, StartRun, Timetable
+from meshwit.peer.queue.timetable import LATE_S, HoldPlan, JobPlan, ReleasePlan, StartRun, Timetable, derived_id
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.system.time_zone import local_zone
 
 TICK_S: Final = 1.0
 SEND_WITHIN_S: Final = 20.0
 """How long a submission waits for another device to hold the job. Larger files continue in the background."""
+CLEAN_EVERY_S: Final = 600.0
 CANCELLED_LISTED_S: Final = 7 * 86_400
 _PAYLOAD_BYTES_MAX: Final = 512 * 1024 * 1024
 
@@ -60,9 +64,12 @@ class ScheduledJobs:
         online: Callable[[], set[PeerId]],
         stores_jobs: Callable[[PeerId], bool],
         report: Callable[[str, str], None],
+        deliveries: DeliveryService,
     ) -> None:
         assert engine.replicated is not None
         self.timetable = Timetable(bulletin.replica, policy, stores_jobs)
+        self.timetable.is_arriving = deliveries.is_pending
+        self.deliveries = deliveries
         self._environments: dict[str, CallerEnvironment] = {}
         self._engine = engine
         self._replicated = engine.replicated
@@ -90,14 +97,29 @@ class ScheduledJobs:
                 times = parse_start_times(options.at, options.every, await asyncio.to_thread(local_zone), time.time())
             payload = msgspec.msgpack.encode(_Payload(spec, list(map(bytes, buffers)), list(map(str, roots))))
             blob = await asyncio.to_thread(self._engine.services.blobs.put, payload)
-            keepers = 1 if uses_files else 1 + spec.standbys
-            plan = JobPlan(spec.ticket, spec.filename, times, options.after, (blob.hash, blob.size), keepers)
-            name = self.timetable.add(plan, secrets.token_hex(8), time.time())
+            nonce, terms = secrets.token_hex(8), spec.delivery
+            stays_here = (uses_files and not spec.has_folder) or (terms is not None and terms.starts_at_home)
+            if terms is not None:
+                private = PrivateJobParts(environment, (blob.hash, blob.size))
+                self.deliveries.register(derived_id(self._engine.me, f"plan:{nonce}"), terms, options, private)
+            posted = self._engine.services.blobs.put(b"") if spec.is_private else blob
+            plan = JobPlan(
+                ticket=spec.ticket,
+                filename=spec.filename,
+                times=times,
+                after=options.after,
+                payload=(posted.hash, posted.size),
+                keepers=1 if stays_here else 1 + spec.standbys,
+                is_private=spec.is_private,
+            )
+            name = self.timetable.add(plan, nonce, time.time())
         except (ValueError, OSError) as error:
             raise PeerError(str(error)) from None
         if environment is not None:  # it may hold secrets, so it is neither stored nor sent
             self._environments[name] = environment
         await self._perform(HoldPlan(name))
+        if terms is not None:  # its submitter follows `describe_sending`
+            return name, f"scheduled, waiting {self._waiting(name) or 'no longer'}"
         if uses_files:
             where = "it uses files of this device, which cannot be sent ahead: it starts only while this device is on"
         else:
@@ -118,12 +140,28 @@ class ScheduledJobs:
             await asyncio.sleep(TICK_S / 10)
         return "it has started"
 
+    async def describe_sending(self, job: str) -> SendingView:
+        """Which other devices have the inputs of a job that was submitted here."""
+        if not self.is_waiting(job):
+            return await self.deliveries.sending.describe_job(job)
+        others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}
+        return await self.deliveries.sending.describe(
+            job,
+            (await self._payload(job)).spec,
+            ready=[device for device, state in others.items() if state.is_ready],
+            receiving=self.timetable.list_next_keepers(job, self._online()),
+            refused={device: state.error for device, state in others.items() if state.error},
+        )
+
     def is_waiting(self, job: str) -> bool:
         """True for the id of a plan with a run left."""
         return job in self.timetable.pending and self.timetable.next_due(job) is not None
 
     async def script(self, plan: str) -> JobScript:
         """The script of a plan. Raises PeerError."""
+        known = self.timetable.plans[plan]
+        if known.is_private and not self._policy.owns(self._engine.me, known.ticket):
+            return JobScript("", known.filename, known.ticket.name)
         payload = await self._payload(plan)
         return JobScript(payload.spec.text, payload.spec.filename, payload.spec.name, {}, next(iter(payload.roots), ""))
 
@@ -176,12 +214,18 @@ class ScheduledJobs:
     async def run(self) -> None:
         """Keep and start plans until cancelled."""
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._clean_up())
             while True:
                 for name in self.timetable.pending:
                     self._observe(name)
                 for effect in self.timetable.tick(time.time(), self._online()):
                     tasks.create_task(self._perform(effect))
                 await asyncio.sleep(TICK_S)
+
+    async def _clean_up(self) -> None:
+        while True:
+            await asyncio.sleep(CLEAN_EVERY_S)
+            await self.deliveries.remove_obsolete(set(self.timetable.pending))
 
     def _observe(self, name: str) -> None:
         """Announce the completion of the job that a plan waits for, and report missed runs to its owner."""
@@ -216,19 +260,25 @@ class ScheduledJobs:
         """Make sure that this device could lead a plan's job; with an id, start it."""
         plan, engine, replication = self.timetable.plans[name], self._engine, self._replicated.replication
         payload = await self._payload(name)
-        pinned = self._pinned.setdefault(name, set())
-        await self._fetch(name, payload.spec.arguments.blobs)
-        for blob in {each for each, _ in (plan.payload, *payload.spec.arguments.blobs)} - pinned:
-            pinned.add(blob)
-            engine.services.blobs.pin(blob)
         ticket = self._policy.current(name, plan.ticket)
         spec = msgspec.structs.replace(
-            payload.spec, id=job or name, started_at=time.time(), submitter=PeerId(ticket.device),
-            submitter_name=self._policy.name_of(PeerId(ticket.device)), title=ticket.title, priority=ticket.priority,
+            payload.spec,
+            id=job or name,
+            started_at=time.time(),
+            submitter=PeerId(ticket.device),
+            submitter_name=self._policy.name_of(PeerId(ticket.device)),
+            title=ticket.title,
+            priority=ticket.priority,
             guest=ticket.guest,
-        )  # fmt: skip
+            plan=name,
+        )
         await self._replicated.prepare(spec)
         program = self._replicated.check_leadable(spec)
+        await self.deliveries.sending.admit(spec, self._list_holders(name))
+        pinned = self._pinned.setdefault(name, set())
+        for blob in {blob for blob, _ in (await self._find_payload(name), *spec.arguments.blobs)} - pinned:
+            pinned.add(blob)
+            engine.services.blobs.pin(blob)
         if not job or job in replication.stored_jobs.specs or replication.core.jobs.is_led(job):
             return
         roots = tuple(map(Path, payload.roots)) if spec.submitter == engine.me else ()
@@ -239,23 +289,25 @@ class ScheduledJobs:
         self._replicated.begin(spec, program, arguments, payload.buffers, None, roots)
         await replication.secured(job)  # from then on, takeover keeps the run alive
 
+    async def _find_payload(self, name: str) -> BlobRef:
+        plan = self.timetable.plans[name]
+        private = await self.deliveries.private.obtain(name, self._list_holders(name)) if plan.is_private else None
+        return private.payload if private and private.payload else plan.payload
+
     async def _payload(self, name: str) -> _Payload:
-        blob = self.timetable.plans[name].payload
+        blob = await self._find_payload(name)
         if blob[1] > _PAYLOAD_BYTES_MAX:
             raise PeerError("the parameters of the scheduled job are too large")
-        await self._fetch(name, [blob])
+        if error := await self._engine.services.blobs.fetch([blob], self._list_holders(name)):
+            raise PeerError(f"the files of the scheduled job are not available: {error}")
         try:
             return msgspec.msgpack.decode(bytes(self._engine.services.blobs.view(blob[0])), type=_Payload)
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             raise PeerError(f"the scheduled job cannot be read: {error}") from None
 
-    async def _fetch(self, name: str, blobs: Sequence[BlobRef]) -> None:
+    def _list_holders(self, name: str) -> list[PeerId]:
         online = self._online()
-        holders = [
-            device for device, state in self.timetable.keepers(name).items() if state.is_ready and device in online
-        ]
-        if error := await self._engine.services.blobs.fetch(blobs, holders):
-            raise PeerError(f"the files of the scheduled job are not available: {error}")
+        return [device for device, state in self.timetable.keepers(name).items() if state.is_ready and device in online]
 
 
 def _local(moment: float) -> str:

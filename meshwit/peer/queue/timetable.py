@@ -43,6 +43,7 @@ class JobPlan(msgspec.Struct, frozen=True):
         after: id of a job that must complete first.
         payload: hash and size of the blob with the job.
         keepers: how many devices should hold it; 1 for the submitter alone.
+        is_private: see `DeliveryTerms`. Its `PrivateJobParts` then name the blob, and `payload` is empty.
     """
 
     ticket: JobTicket
@@ -51,6 +52,7 @@ class JobPlan(msgspec.Struct, frozen=True):
     after: str
     payload: tuple[Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")], Annotated[int, msgspec.Meta(ge=0)]]
     keepers: Annotated[int, msgspec.Meta(ge=1, le=17)]
+    is_private: bool = False
 
     @property
     def expires_at(self) -> float:
@@ -114,6 +116,7 @@ class Timetable:
     Attributes:
         plans: all known plans by id; a plan that runs once gives its id to the job.
         pending: the ids of those that may have runs left.
+        is_arriving: whether the results of a job have yet to arrive on this device.
     """
 
     def __init__(
@@ -121,6 +124,7 @@ class Timetable:
     ) -> None:
         self.plans: dict[str, JobPlan] = {}
         self.pending: dict[str, None] = {}
+        self.is_arriving: Callable[[str], bool] = lambda _: False
         self._replica = replica
         self._policy = policy
         self._stores_jobs = stores_jobs
@@ -139,8 +143,22 @@ class Timetable:
 
     def keepers(self, plan: str) -> dict[PeerId, KeeperState]:
         """The state of each device that holds a plan or has tried to."""
-        states, ticket = self._replica.read(f"keep:{plan}", KeeperState), self.plans[plan].ticket
-        return {by: each for by, each in states.items() if self._policy.may_stand_by(by, ticket)}
+        states = self._replica.read(f"keep:{plan}", KeeperState)
+        return {device: state for device, state in states.items() if self._may_keep(plan, device)}
+
+    def _may_keep(self, plan: str, device: PeerId) -> bool:
+        is_allowed = self._policy.owns if self.plans[plan].is_private else self._policy.may_stand_by
+        return is_allowed(device, self.plans[plan].ticket)
+
+    def list_next_keepers(self, plan: str, online: Set[PeerId]) -> list[PeerId]:
+        """The devices that should copy a plan, since keepers are missing and one is online to copy from."""
+        keepers = self.keepers(plan)
+        ready = sum(state.is_ready for device, state in keepers.items() if device in online)
+        missing = self.plans[plan].keepers - ready
+        if not ready or missing <= 0:
+            return []
+        able = (device for device in online - keepers.keys() if self.can_keep(device) and self._may_keep(plan, device))
+        return sorted(able, key=lambda device: self._preference(plan, device))[:missing]
 
     def can_keep(self, device: PeerId) -> bool:
         """True if a device can become a keeper of another device's plan."""
@@ -227,14 +245,14 @@ class Timetable:
         if self.refusal(name):
             return None
         if name not in self._held:
-            is_keeper = own is not None or self._me == plan.ticket.device or self._is_needed(name, keepers, online)
+            is_keeper = own is not None or self._me in (plan.ticket.device, *self.list_next_keepers(name, online))
             return HoldPlan(name) if is_keeper and now >= self._retry_at.get(name, 0.0) else None
         ready = [device for device, state in keepers.items() if state.is_ready]
         starter = min(online & set(ready), key=lambda each: self._preference(name, each), default=None)
         is_forced = not plan.times.weekdays and self._policy.amendment(name, plan.ticket).start_now
         completed_at = self._completed_at(name)
         free_at = now if is_forced else None if completed_at is None else max(due, min(completed_at, now))
-        if starter != self._me or free_at is None or now < free_at:
+        if starter != self._me or free_at is None or now < free_at or (self.is_arriving(plan.after) and not is_forced):
             return None
         was_awake = self._awake_since + SETTLE_S <= free_at
         if not was_awake and len(online) == 1 and len(ready) > 1:
@@ -261,15 +279,6 @@ class Timetable:
             return 0.0
         reports = self._replica.read(f"done:{plan.after}", float)
         return min((at for by, at in reports.items() if self._policy.may_stand_by(by, plan.ticket)), default=None)
-
-    def _is_needed(self, name: str, keepers: dict[PeerId, KeeperState], online: Set[PeerId]) -> bool:
-        """True if keepers are missing, one is online to copy from, and this device is next in line."""
-        ready = sum(state.is_ready for device, state in keepers.items() if device in online)
-        missing = self.plans[name].keepers - ready
-        if not ready or missing <= 0:
-            return False
-        able = filter(self.can_keep, online - keepers.keys())
-        return self._me in sorted(able, key=lambda each: self._preference(name, each))[:missing]
 
     def _publish(self, name: str, state: KeeperState, now: float) -> None:
         if self._replica.read(f"keep:{name}", KeeperState).get(self._me) != state:

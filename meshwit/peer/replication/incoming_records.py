@@ -28,6 +28,7 @@ class IncomingRecords:
     Args:
         prepare: called before `check`.
         check: raises CannotLeadError if a job cannot be led here.
+        admit: called after `check`, with the sender. It raises the same.
         fetch: fetches blobs to this device.
         spawn: runs a coroutine in the background.
     """
@@ -37,12 +38,14 @@ class IncomingRecords:
         disk: StoreThread,
         prepare: Callable[[JobSpec], Awaitable[None]],
         check: Callable[[JobSpec], object],
+        admit: Callable[[JobSpec, Sequence[PeerId]], Awaitable[None]],
         fetch: Fetch,
         spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
     ) -> None:
         self._disk = disk
         self._prepare = prepare
         self._check = check
+        self._admit = admit
         self._fetch = fetch
         self._spawn = spawn
         self._last: dict[str, asyncio.Task[None]] = {}
@@ -77,6 +80,7 @@ class IncomingRecords:
                 raise ValueError(f"the specification is of the job {spec.id[:40]}, not from {message.job[:40]}")
             await self._prepare(spec)
             self._check(spec)
+            await self._admit(spec, [peer])
             await self._fetch_blobs(spec.arguments.blobs, peer)
             store = self._disk.store
             await self._disk.run(store.put, spec, buffers)

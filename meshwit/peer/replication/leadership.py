@@ -10,7 +10,7 @@ are ignored.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
@@ -44,13 +44,13 @@ class Leadership:
         liveness: reasons to give a silent leader more time.
     """
 
-    def __init__(self, me: PeerId) -> None:
+    def __init__(self, me: PeerId, may_hold: Callable[[str, PeerId], bool] = lambda *_: True) -> None:
         self.me = me
         self.jobs = JobTable()
         self.liveness = Liveness()
         self._linked: set[PeerId] = set()
         self._effects = do.EffectQueue()
-        self._logs = LogReplication(me, self.jobs, self._linked, self._effects)
+        self._logs = LogReplication(me, self.jobs, self._linked, self._effects, may_hold)
         self._restored: deque[str] = deque(maxlen=RESTORED_MAX)
         self._heartbeat_due = float("-inf")
 

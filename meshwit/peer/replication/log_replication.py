@@ -7,7 +7,7 @@ enough to go on with a job.
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Callable, Sequence, Set
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LeaderHeartbeat, LogPositions, Versions, counts_of
@@ -22,12 +22,21 @@ class LogReplication:
 
     Args:
         linked: connected peers.
+        may_hold: whether a peer may get the records of a job.
 
     Attributes:
         candidates: possible standbys, best first.
     """
 
-    def __init__(self, me: PeerId, jobs: JobTable, linked: Set[PeerId], effects: do.EffectQueue) -> None:
+    def __init__(
+        self,
+        me: PeerId,
+        jobs: JobTable,
+        linked: Set[PeerId],
+        effects: do.EffectQueue,
+        may_hold: Callable[[str, PeerId], bool],
+    ) -> None:
+        self._may_hold = may_hold
         self.candidates: tuple[PeerId, ...] = ()
         self._me = me
         self._jobs = jobs
@@ -56,7 +65,7 @@ class LogReplication:
         for peer in dict.fromkeys(able):
             if len(replicas.standbys) >= job.standbys_wanted:
                 break
-            if peer not in replicas.standbys and peer not in replicas.refused:
+            if peer not in replicas.standbys and peer not in replicas.refused and self._may_hold(job_id, peer):
                 replicas.standbys[peer] = Standby()
                 job.standbys = (*job.standbys, peer)
                 self._effects.add(do.SendSpec(peer, job_id, job.term))
@@ -100,7 +109,7 @@ class LogReplication:
             known = job.offered or {}
             job.offered = {log: max(known.get(log, 0), theirs.get(log, 0)) for log in known | theirs}
         standby = job.replicas.standbys.get(peer)
-        if message.ask and standby is None:
+        if message.ask and standby is None and self._may_hold(job_id, peer):
             self._send(job_id, job, peer, theirs)
         if not job.is_led_here and job.state is not FailoverState.GATHERING:
             return

@@ -9,18 +9,20 @@ replicated data types", SSS 2011). Which records count is decided when they are 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from typing import Final, TypeAlias
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from meshwit.codec import Buffer, ViewedBytes
+from meshwit.codec import Buffer, Codec, ViewedBytes
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
+from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
+from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import BlobRef, Span
 
 RECORD_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -145,6 +147,13 @@ class EndRecord(msgspec.Struct, frozen=True, array_like=True, tag=8):
     account: JobAccount | None = None
 
 
+class ChangesRecord(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """Encoded `ChangeSet`s of the job's folder. It precedes the results of the tasks that made them."""
+
+    sets: list[bytes]
+    blobs: list[BlobRef] = []
+
+
 Body: TypeAlias = (
     StartRecord
     | AnswerRecord
@@ -155,6 +164,7 @@ Body: TypeAlias = (
     | DecisionRecord
     | PauseRecord
     | EndRecord
+    | ChangesRecord
 )
 WithEvents: TypeAlias = AnswerRecord | ResultsRecord | SleepRecord
 
@@ -169,7 +179,7 @@ class LogRecord(msgspec.Struct, frozen=True):
     def blobs(self) -> list[BlobRef]:
         """Blobs that its values refer to."""
         match self.body:
-            case AnswerRecord(content=Content(blobs=blobs)):
+            case AnswerRecord(content=Content(blobs=blobs)) | ChangesRecord(blobs=blobs):
                 return blobs
             case ResultsRecord(parts=parts):
                 return [blob for part in parts for blob in part.content.blobs]
@@ -190,6 +200,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
         keep_s: seconds to keep its results after it finishes.
         standbys: desired number of standbys.
         software: required package versions, by name; peers with other versions cannot resume it.
+        needs: what its Grid steps ask for, unless the script says otherwise.
+        plan, after: for a scheduled job, the id of its plan, and that of the job for which it waited.
     """
 
     id: str
@@ -213,11 +225,38 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     borrow: bool = False
     verify_all: bool = False
     keep_unchecked: bool = False
+    delivery: DeliveryTerms | None = None
+    needs: StreamNeeds | None = None
+    plan: str = ""
+    after: str = ""
+
+    @property
+    def origin(self) -> str:
+        """The id that it had at submission. The runs of a repeating job share it."""
+        return self.plan or self.id
+
+    @property
+    def is_private(self) -> bool:
+        """See `DeliveryTerms`."""
+        return self.delivery is not None and self.delivery.is_private
+
+    @property
+    def has_folder(self) -> bool:
+        """Whether its folder was sent ahead."""
+        return self.delivery is not None and self.delivery.manifest is not None
 
     @property
     def ticket(self) -> JobTicket:
         """The job's place in the queue, as submitted."""
-        return JobTicket(self.submitter, self.started_at, self.title, self.priority, self.guest, name=self.name)
+        return JobTicket(
+            device=self.submitter,
+            submitted_at=self.started_at,
+            title=self.title,
+            priority=self.priority,
+            guest=self.guest,
+            name=self.name,
+            kind=self.delivery.kind if self.delivery else "",
+        )
 
     @property
     def listed(self) -> JobSpec:
@@ -256,6 +295,24 @@ def encode_spec(spec: JobSpec) -> bytes:
 def decode_spec(data: Buffer) -> JobSpec:
     """Decode a job's specification. Raises ValueError if the data is not one."""
     try:
-        return _spec_decoder.decode(data)
+        spec = _spec_decoder.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise ValueError(f"not a specification of a job: {error}") from None
+    names = spec.id + spec.plan + spec.after
+    if spec.delivery is not None and not (spec.id and names.isascii() and names.isalnum()):  # they name folders
+        raise ValueError("not a specification of a job: its id is invalid")
+    return spec
+
+
+def decode_parts(record: LogRecord, codec: Codec) -> Iterator[tuple[Sequence[int], list[Any], str]]:
+    """Item numbers and values; and why there are none, if the items were given up."""
+    assert isinstance(record.body, ResultsRecord)
+    place = 0
+    for part in record.body.parts:
+        content: Content = part.content
+        stop = place + len(content.sizes)
+        values = codec.decode(content.header, record.buffers[place:stop])
+        place = stop
+        numbers = part.items.numbers
+        if isinstance(values, list) and len(values) == len(numbers):
+            yield numbers, values, part.given_up

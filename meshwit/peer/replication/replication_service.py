@@ -75,6 +75,7 @@ class ReplicationService:
         core: decides who leads what.
         stored_jobs: the jobs on this device.
         remembered: finished jobs, including old ones.
+        is_own, is_delivered, admit: set by the `DeliveryService`, for jobs with `DeliveryTerms`.
     """
 
     def __init__(
@@ -92,7 +93,10 @@ class ReplicationService:
         remembers: Callable[[PeerId], bool] = lambda _: False,
     ) -> None:
         self.me = me
-        self.core = Leadership(me)
+        self.core = Leadership(me, self.may_hold)
+        self.is_own: Callable[[PeerId], bool] = lambda _: False
+        self.is_delivered: Callable[[JobSpec], bool] = lambda _: False
+        self.admit: Callable[[JobSpec, Sequence[PeerId]], Awaitable[None]] | None = None
         self._codec = codec
         self._say = say
         self._linked = linked
@@ -105,7 +109,14 @@ class ReplicationService:
         self.remembered = RememberedJobs(past, remembers, self.stored_jobs, self._disk, wall)
         self._recorder = LogRecorder(self._disk, self)
         self._shipper = LogShipper(self._disk, self._recorder, say, self._spawn)
-        self._incoming = IncomingRecords(self._disk, handler.prepare, handler.check_leadable, fetch, self._spawn)
+        self._incoming = IncomingRecords(
+            self._disk,
+            prepare=handler.prepare,
+            check=handler.check_leadable,
+            admit=self._admit,
+            fetch=fetch,
+            spawn=self._spawn,
+        )
         self._standby = StandbyService(
             self.core, self._incoming, self.stored_jobs, self.remembered, self._perform, say, handler.paused_apart
         )
@@ -289,6 +300,15 @@ class ReplicationService:
 
     # --- other peers -------------------------------------------------------------------------------------------------
 
+    def may_hold(self, job: str, peer: PeerId) -> bool:
+        """Whether a peer may get the specification and the records of a job."""
+        spec = self.stored_jobs.specs.get(job)
+        return spec is None or not spec.is_private or peer == self.me or self.is_own(peer)
+
+    async def _admit(self, spec: JobSpec, holders: Sequence[PeerId]) -> None:
+        if spec.delivery is not None and self.admit is not None:
+            await self.admit(spec, holders)
+
     def linked(self, peer: PeerId) -> None:
         """There is a link to a peer."""
         self._perform(self.core.linked(peer, self._loop.time()))
@@ -310,6 +330,10 @@ class ReplicationService:
     def received(self, peer: PeerId, message: SuccessionMessage, buffers: Sequence[Buffer]) -> None:
         """Take a message about leadership or records."""
         match message:
+            case StandbyRequest() | AppendRecords() if not self.may_hold(message.job, peer):
+                pass
+            case LeaderNotice() if not self.may_hold(message.job, message.term.leader):
+                pass
             case StandbyRequest():
                 self._standby.requested(peer, message, buffers)
             case AppendRecords():
@@ -418,8 +442,12 @@ class ReplicationService:
         self._spawn(self._expired())
 
     async def _expired(self) -> None:
-        running = [job for job in self.stored_jobs.specs if not self.is_over(job)]
-        for job in await self.stored_jobs.expire(self._wall(), running):
+        needed = [
+            job
+            for job, spec in self.stored_jobs.specs.items()
+            if not self.is_over(job) or (spec.delivery is not None and not self.is_delivered(spec))
+        ]
+        for job in await self.stored_jobs.expire(self._wall(), needed):
             self._recorder.leave(job)
             self.core.forget(job)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from meshwit.model.delivery import DeliveryTerms
+
 
 class Safety(msgspec.Struct, frozen=True):
     """Replication settings of a job.
@@ -15,3 +17,4 @@ class Safety(msgspec.Struct, frozen=True):
 
     keep_s: float = 86_400.0
     standbys: int = 2
+    delivery: DeliveryTerms | None = None

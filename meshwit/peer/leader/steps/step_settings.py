@@ -62,12 +62,22 @@ def required(activities: Sequence[Activity], expression: str = "", asked: Resour
     return all_of(map(parse_requirement, texts))
 
 
+def with_job_needs(defaults: StepSettings, needs: StreamNeeds | None) -> StepSettings:
+    """The defaults for the Grid steps of a job whose submitter has asked for these."""
+    if needs is None:
+        return defaults
+    requires = parse_requirement(needs.requires)
+    return msgspec.structs.replace(defaults, requires=requires, retries=needs.retries, resources=needs.resources)
+
+
 def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettings) -> StepSettings:
     """Settings of a Grid step whose task makes these calls, with the script's `ProcessingOptions`."""
     activities = [call.activity for call in calls]
+    pairs = zip(*map(msgspec.structs.astuple, (options.taken(), defaults.resources)), strict=True)
+    resources = Resources(*(of_step or of_job for of_step, of_job in pairs))
     return StepSettings(
         strategy=options.strategy,
-        retries=options.retries,
+        retries=max(options.retries, defaults.retries),
         skip_failed=options.on_error == "Skip",
         priority=options.priority,
         one_at_a_time=not options.can_run_in_parallel_on_client or any(one.exclusive for one in activities),
@@ -76,9 +86,9 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         runs_programs=any(one.runs_program for one in activities),
         timeout_s=options.time_limit or _shortest(activities) or defaults.timeout_s,
         memory_max_bytes=options.memory_limit or _smallest(activities) or defaults.memory_max_bytes,
-        requires=required(activities, options.requires, options.taken()),
+        requires=all_of([required(activities, options.requires, resources), defaults.requires]),
         peers_max=options.max_clients,
-        resources=_resources(activities, options.taken()),
+        resources=_resources(activities, resources),
         changes_files=any(one.local and one.effect for one in activities),
     )
 

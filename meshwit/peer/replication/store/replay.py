@@ -17,12 +17,10 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
-from meshwit.peer.replication.record_batches import sizes_of
 from meshwit.peer.replication.record_builder import record_size
 from meshwit.peer.replication.records import (
     AnswerRecord,
     Body,
-    Content,
     DecisionRecord,
     EndRecord,
     IntentRecord,
@@ -32,6 +30,7 @@ from meshwit.peer.replication.records import (
     SleepRecord,
     StepEndRecord,
     WithEvents,
+    decode_parts,
 )
 from meshwit.peer.replication.store.job_store import JobStorage, StoreError
 
@@ -217,7 +216,7 @@ def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:
         case AnswerRecord(path=path):
             journal.record(path, _decode_answer(body, record.buffers, codec))
         case ResultsRecord(path=path):
-            for numbers, values, given_up in _parts(record, codec):
+            for numbers, values, given_up in decode_parts(record, codec):
                 journal.record_items(path, numbers, values)
                 journal.give_up(path, numbers if given_up else (), given_up)
         case StepEndRecord(path=path, failure=failure):
@@ -240,24 +239,10 @@ def _late_parts(
     journal: Journal, path: Path, record: LogRecord, codec: Codec
 ) -> Iterator[tuple[Sequence[int], list[Any]]]:
     """Results outside the view, except items that a user chose to rerun."""
-    for numbers, values, given_up in _parts(record, codec):
+    for numbers, values, given_up in decode_parts(record, codec):
         kept = {
             number: value for number, value in zip(numbers, values, strict=True) if not journal.runs_again(path, number)
         }
         if given_up:
             journal.give_up(path, list(kept), given_up)
         yield (numbers, values) if len(kept) == len(numbers) else (list(kept), list(kept.values()))
-
-
-def _parts(record: LogRecord, codec: Codec) -> Iterator[tuple[Sequence[int], list[Any], str]]:
-    """Item numbers and values; and why there are none, if the items were given up."""
-    assert isinstance(record.body, ResultsRecord) and len(record.buffers) == len(sizes_of(record.body))
-    place = 0
-    for part in record.body.parts:
-        content: Content = part.content
-        stop = place + len(content.sizes)
-        values = codec.decode(content.header, record.buffers[place:stop])
-        place = stop
-        numbers = part.items.numbers
-        if isinstance(values, list) and len(values) == len(numbers):
-            yield numbers, values, part.given_up

@@ -15,13 +15,14 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.job_account import JobAccount
-from meshwit.peer.protocol.replication import Term, Versions
-from meshwit.peer.replication.records import EndRecord, JobSpec
+from meshwit.peer.protocol.replication import LogId, Term, Versions
+from meshwit.peer.replication.records import EndRecord, JobSpec, LogRecord
 from meshwit.peer.replication.store.blob_pins import BlobPins, PinnableBlobs
 from meshwit.peer.replication.store.job_store import JobStorage, StoredJob, StoreError
 from meshwit.peer.replication.store.reopening import Reopening, find_reopening
 from meshwit.peer.replication.store.replay import Replay, replay_of
 from meshwit.peer.replication.store.store_thread import StoreThread
+from meshwit.peer.replication.valid_records import History
 
 
 class FoundJob(NamedTuple):
@@ -140,6 +141,14 @@ class StoredJobs:
     async def replay(self, job: str) -> Replay:
         """All that the logs say. Raises StoreError."""
         return await self._disk.run(replay_of, self._disk.store, job)
+
+    async def history(self, job: str) -> History:
+        """Which records are here. Raises StoreError."""
+        return await self._disk.run(self._disk.store.history, job)
+
+    async def read(self, job: str, log: LogId, numbers: range, bytes_max: int) -> list[LogRecord]:
+        """See `JobStore.read`. Raises StoreError."""
+        return await self._disk.run(self._disk.store.read, job, log, numbers.start, numbers.stop, bytes_max)
 
     async def basis_for(self, job: str, leader: PeerId) -> Versions:
         """See `History.basis_for`. Raises StoreError."""

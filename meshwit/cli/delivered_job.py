@@ -1,0 +1,64 @@
+"""`attach`, `result` and `resume` for a job whose results are written by its kind, such as a render."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+from pathlib import Path
+
+from meshwit.cli.interrupts import Interrupts, watch
+from meshwit.cli.output.incidents import Incidents
+from meshwit.cli.output.watching import RecentEventFilter, watcher
+from meshwit.cli.result_options import ResultOptions
+from meshwit.cli.run_job import peer_errors_reported
+from meshwit.client import console
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.delivery.kinds import deliver_home, find_delivery
+from meshwit.client.delivery.recorded_job import RecordedJob
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.job_placement import attach_on_mesh
+from meshwit.client.jobs.results import RETURNED
+from meshwit.model.display_text import sanitize
+from meshwit.outcome import JobState
+from meshwit.peer.control.views import JobView
+
+
+def follow_delivered(
+    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, fetches: bool
+) -> int | None:
+    """Follow a job to its end, and write its results. Returns the exit code; None if the user stopped following."""
+    with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
+        watching = Incidents(RecentEventFilter(shown, view.elapsed_s))
+        with closing(attach_on_mesh(client, view.id, watching, watching.say, only=[RETURNED], home=home)) as handle:
+            outcome = watch(handle, interrupts, watching.lost)
+    if outcome is None:
+        return None
+    if outcome.state is JobState.HELD:
+        raise CommandError(f"{view.label} is held: {outcome.error and outcome.error.message}", code=ExitCode.FAILED)
+    job = write_results(client, view, options.given_out, fetches=fetches, quiet=options.quiet)
+    return find_delivery(job.terms.kind).report(job, as_json=options.as_json)
+
+
+def write_results(client: ControlClient, view: JobView, out: Path | None, *, fetches: bool, quiet: bool) -> RecordedJob:
+    """Write the results of a job that has ended. Raises CommandError and PeerError.
+
+    Args:
+        fetches: on another device than the submitter's, the current folder is the default for `out`.
+    """
+    job = RecordedJob(client, view.id)
+    destination = os.fsdecode(job.terms.folder)
+    is_destination = out is None or (out.is_dir() and os.path.isdir(destination) and out.samefile(destination))
+    try:
+        if job.is_home and destination and is_destination:
+            deliver_home(job)
+            note = f"its files are in {destination}"
+        elif out is not None or fetches:
+            find_delivery(job.terms.kind).deliver(job, out or Path())
+            note = ""
+        else:
+            note = destination and f"its files go to {destination} on {view.submitter}"
+    except OSError as reason:
+        raise CommandError(f"the results cannot be written: {reason}", code=ExitCode.FAILED) from None
+    if note and not quiet:
+        console.say(sanitize(note))
+    return job

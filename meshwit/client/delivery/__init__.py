@@ -1,0 +1,1 @@
+"""Brings the recorded results of a job to its destination, or to any folder."""

@@ -1,0 +1,144 @@
+"""A job's recorded results, as any device of its owner reads them."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+import msgspec
+
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError
+from meshwit.client.jobs.job_placement import LazyCodec
+from meshwit.outcome import JobState
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.messages import (
+    DeliveryReceipt,
+    DeliveryView,
+    PagedRecord,
+    RecordCursor,
+    RecordPage,
+    RecordQuery,
+    delivery_folder,
+)
+from meshwit.peer.replication.records import DecisionRecord, LogRecord, ResultsRecord, decode_body, decode_parts
+from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
+
+T = TypeVar("T")
+POLL_S: Final = 0.1, 1.0
+"""The pause after new records, and the longest."""
+UNAVAILABLE_S: Final = 30.0
+"""Errors are retried for this long, which covers a takeover and a peer that has just started."""
+
+
+class RecordedItem(NamedTuple):
+    """The result of an item of the Grid step at `path`. With an `error`, it was given up."""
+
+    path: tuple[int, ...]
+    number: int
+    value: Any
+    error: str
+    epoch: int
+
+
+class RedoneItem(NamedTuple):
+    """A user has asked the leader of `epoch` to compute an item again. Its new result follows."""
+
+    path: tuple[int, ...]
+    number: int
+    epoch: int
+
+
+class RecordedJob:
+    """A job with `DeliveryTerms`. All methods raise PeerError.
+
+    Attributes:
+        terms, is_home, delivered_epoch: see `DeliveryView`.
+        state_folder: for the state of its delivery on this device.
+        state, error: how it has ended, once all records are read.
+    """
+
+    def __init__(self, peer: ControlClient, job: str) -> None:
+        self.peer, self.id = peer, job
+        self.store = BlobStore(user_folder())
+        self.state_folder = delivery_folder(peer.folder, job)
+        self.state: JobState | None = None
+        self.error = ""
+        self._cursor = RecordCursor()
+        self._describe()
+
+    def _describe(self) -> None:
+        view = self.peer.call(f"jobs/{self.id}/delivery", DeliveryView)
+        self.terms, self.is_home, self.delivered_epoch = view.terms, view.is_home, view.delivered_epoch
+
+    def read_details(self, form: type[T]) -> T:
+        """What the submitter has stored with `store_details`."""
+        try:
+            return msgspec.msgpack.decode(bytes(self.store.view((self.terms.details or ("",))[0])), type=form)
+        except (OSError, ValueError, msgspec.MsgspecError) as reason:
+            raise PeerError(f"the description of the job's results cannot be read: {reason}") from None
+
+    def read_records(self, *, changes: bool, on_wait: Callable[[], object]) -> Iterator[tuple[int, LogRecord]]:
+        """All records with their epochs, until the job has ended. After a change of leader, earlier ones come again."""
+        self._cursor, self.state = RecordCursor(), None
+        pause_s = POLL_S[0]
+        while self.state is None:
+            page = self._read_page(RecordQuery(self.id, self._cursor, changes), on_wait)
+            records = page.records
+            if page.stored is not None:
+                records = msgspec.msgpack.decode(self.store.view(page.stored[0]), type=list[PagedRecord])
+            for record in records:
+                yield record.epoch, LogRecord(decode_body(record.body), record.buffers)
+            self._cursor, self.state, self.error = page.cursor, page.state, page.error
+            pause_s = POLL_S[0] if records else min(1.2 * pause_s, POLL_S[1])
+            if not (page.has_more or page.state):
+                on_wait()
+                time.sleep(pause_s)
+
+    def read_items(self, on_wait: Callable[[], object] = lambda: None) -> Iterator[RecordedItem | RedoneItem]:
+        """As `read_records`, for the items of Grid steps. An item can come several times; the last time counts."""
+        codec = LazyCodec()
+        for epoch, record in self.read_records(changes=False, on_wait=on_wait):
+            if isinstance(body := record.body, DecisionRecord) and body.again:
+                yield from (RedoneItem(body.path, number, epoch) for number in body.items.numbers)
+            elif isinstance(body, ResultsRecord):
+                for numbers, values, error in decode_parts(record, codec):
+                    for number, value in zip(numbers, values, strict=True):
+                        yield RecordedItem(body.path, number, value, error, epoch)
+
+    def _read_page(self, query: RecordQuery, on_wait: Callable[[], object]) -> RecordPage:
+        deadline = time.monotonic() + UNAVAILABLE_S
+        while True:
+            try:
+                body = msgspec.to_builtins(query)
+                return self.peer.retry_on_restart(partial(self.peer.call, "records", RecordPage, body))
+            except PeerError as error:
+                is_final = isinstance(error, NoAnswerError | OtherVersionError)
+                if is_final or (time.monotonic() > deadline and not self._is_scheduled()):
+                    raise
+            on_wait()
+            time.sleep(POLL_S[1])
+
+    def _is_scheduled(self) -> bool:
+        return any(view.state == "scheduled" for view in self.peer.jobs_like(self.id))
+
+    @contextlib.contextmanager
+    def delivering(self) -> Iterator[None]:
+        """Wait until no other process writes to the destination. Confirms delivery if the block has read to the end."""
+        while (lock := FileLock.take(self.state_folder / LOCK_FILE)) is None:
+            time.sleep(POLL_S[0])
+        try:
+            self._describe()
+            yield
+            self.confirm()
+        finally:
+            lock.release()
+
+    def confirm(self, problem: str = "") -> None:
+        """Report that all results which were read have arrived, if the job has ended; or else a problem."""
+        if self.state is not None or problem:
+            receipt = DeliveryReceipt(self._cursor.epoch, problem.encode(errors="replace").decode()[:400])
+            self.peer.call(f"jobs/{self.id}/delivered", object, msgspec.to_builtins(receipt))

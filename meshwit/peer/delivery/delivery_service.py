@@ -1,0 +1,280 @@
+"""Has the results of this device's jobs delivered, and keeps undelivered ones from expiring anywhere. Shell.
+
+Each leader posts its epoch on the bulletin as `due:JOB`, and the submitter answers with `delivered:JOB`. So a submitter
+learns of results that were computed, or resumed, while it was off. It delivers only by the terms that it stored itself.
+
+The work is done by whoever holds the job's lock: an attached command, or else a process that this service starts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.display_text import one_line
+from meshwit.model.ids import PeerId
+from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_options import JobOptions
+from meshwit.model.records import Record
+from meshwit.peer.bulletin.bulletin_service import BulletinService
+from meshwit.peer.bulletin.replica import payload_of
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.messages import (
+    FOLDER,
+    DeliveryReceipt,
+    DeliveryView,
+    JobId,
+    RecordPage,
+    RecordQuery,
+    delivery_folder,
+)
+from meshwit.peer.delivery.private_parts import PrivateJobParts, PrivatePartStore, read_state, write_state
+from meshwit.peer.delivery.record_feed import RecordFeed
+from meshwit.peer.delivery.sending_ahead import InputSending
+from meshwit.peer.engine import JobEngine
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.replication.records import JobSpec
+from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
+from meshwit.system import SYSTEM
+from meshwit.workspace.paths import remove_tree
+
+TICK_S: Final = 0.5
+COMMAND_FIRST_S: Final = 5.0
+"""Time for an attached command to take the lock."""
+RETRY_S: Final = 2.0, 600.0
+"""The first and the longest pause after a delivery has failed, as it does while its disk is unplugged."""
+ANSWER_S: Final = 20.0
+"""A command gets an empty page after this time, while the files of the next one are still being fetched."""
+POSTED_S: Final = 366 * 86_400.0
+RECEIPT_KEPT_S: Final = 31 * 86_400.0
+"""A submitter that does not store a job keeps its terms this long after delivery, in case it is resumed."""
+INLINE_BYTES_MAX: Final = 1024 * 1024
+_TERMS_FILE, _RECEIPT_FILE = "terms.msgpack", "receipt.msgpack"
+
+
+class _DueResults(msgspec.Struct, frozen=True):
+    """Topic `due:JOB`. `origin` is that of the job's `JobSpec`."""
+
+    job: JobId
+    origin: JobId
+    submitter: PeerId
+    epoch: int
+
+
+class _OwnSubmission(msgspec.Struct, frozen=True):
+    terms: DeliveryTerms
+    repeats: bool = False
+
+
+@dataclass(slots=True)
+class _PendingDelivery:
+    terms: DeliveryTerms
+    epoch: int = 0
+    next_try: float = 0.0
+    pause_s: float = RETRY_S[0]
+    process: subprocess.Popen[bytes] | None = None
+    problem: str = ""
+
+
+class DeliveryService:
+    """For one peer, with its `home` and `profile` folders. Create it on the running loop."""
+
+    def __init__(self, engine: JobEngine, bulletin: BulletinService, home: Path, profile: Path) -> None:
+        assert engine.replicated is not None
+        self.private = PrivatePartStore(engine, profile)
+        self.sending = InputSending(engine, self.private)
+        self.feed = RecordFeed(engine)
+        self._engine, self._bulletin, self._home, self._profile = engine, bulletin, home, profile
+        self._replication = engine.replicated.replication
+        self._pending: dict[str, _PendingDelivery] = {}
+        self._processes: list[subprocess.Popen[bytes]] = []
+        self._reading: dict[RecordQuery, asyncio.Task[RecordPage]] = {}
+        self._has_work = asyncio.Event()
+        self._replication.is_delivered = self._is_stored_job_delivered
+        engine.replicated.on_lead.append(self._restore_environment)
+        engine.replicated.on_new_term.append(self._note_term)
+        bulletin.replica.subscribe("due", self._learn)
+        for job in self._replication.stored_jobs.specs:
+            if (term := self._replication.term(job)) is not None:
+                self._note_term(job, term)
+
+    # --- the submitter -----------------------------------------------------------------------------------------------
+
+    def register(self, job: str, terms: DeliveryTerms, options: JobOptions, private: PrivateJobParts) -> None:
+        """Store what this device knows about a job or plan that it is submitting. Raises PeerError."""
+        write_state(self.folder_of(job) / _TERMS_FILE, _OwnSubmission(terms.without_inputs(), bool(options.every)))
+        if terms.is_private:
+            self.private.store(job, private)
+        if terms.folder and not options.is_unattended:
+            self._pending[job] = _PendingDelivery(terms, next_try=time.monotonic() + COMMAND_FIRST_S)
+
+    def folder_of(self, job: str) -> Path:
+        """See `delivery_folder`. Raises PeerError for an invalid id."""
+        if not (job.isascii() and job.isalnum()):
+            raise PeerError(f"there is no job `{one_line(job, 64)}`")
+        return delivery_folder(self._profile, job)
+
+    def find_own_terms(self, job: str) -> DeliveryTerms | None:
+        """The terms of a job that was submitted here."""
+        own = read_state(self.folder_of(job) / _TERMS_FILE, _OwnSubmission)
+        return own.terms if own else None
+
+    def is_pending(self, job: str) -> bool:
+        """Whether results of a job have yet to arrive on this device."""
+        return job in self._pending
+
+    def describe_problem(self, job: str) -> str:
+        """Why the latest try to deliver a job here has failed, if it has."""
+        return pending.problem if (pending := self._pending.get(job)) else ""
+
+    async def describe(self, job: str) -> DeliveryView:
+        """Where the results of a job belong, and whether they have arrived."""
+        own = self.find_own_terms(job)
+        terms = own or await self.feed.find_terms(job)
+        if failure := await self._engine.services.blobs.fetch(terms.blobs, self._engine.linked_peers()):
+            raise PeerError(f"the description of the job's results is not available: {failure}")
+        return DeliveryView(terms, own is not None, self._find_delivered_epoch(job, self._engine.me))
+
+    async def read(self, query: RecordQuery) -> RecordPage:
+        """The next records of a job. Their files are on this device afterwards."""
+        if query not in self._reading:
+            own = self.find_own_terms(query.job)
+            is_private = query.changes or (own is not None and own.is_private)
+            task = self._reading[query] = asyncio.create_task(self.feed.read(query, only_own=is_private))
+            task.add_done_callback(lambda done: (self._reading.pop(query), done.cancelled() or done.exception()))
+        done, _ = await asyncio.wait([self._reading[query]], timeout=ANSWER_S)
+        page = done.pop().result() if done else RecordPage(query.cursor, has_more=True)
+        if len(encoded := msgspec.msgpack.encode(page.records)) <= INLINE_BYTES_MAX:
+            return page
+        try:
+            blob = await asyncio.to_thread(self._engine.blobs.put, encoded)
+        except OSError as reason:
+            raise PeerError(f"the results cannot be stored here: {reason}") from None
+        return msgspec.structs.replace(page, records=[], stored=(blob.hash, blob.size))
+
+    def confirm(self, job: str, receipt: DeliveryReceipt) -> None:
+        """Note that the results of a job have arrived, which lets them expire; or why they have not."""
+        if (pending := self._pending.get(job)) is not None:
+            pending.problem = one_line(receipt.problem, 400)
+        if not receipt.problem and receipt.epoch > self._find_delivered_epoch(job, self._engine.me):
+            write_state(self.folder_of(job) / _RECEIPT_FILE, receipt)
+            self._post(f"delivered:{job}", receipt.epoch)
+        if pending is not None and not receipt.problem and receipt.epoch >= pending.epoch:
+            del self._pending[job]
+
+    async def run(self) -> None:
+        """Start the deliveries that nobody works on, until cancelled. They end by themselves with this peer."""
+        while True:
+            await self._has_work.wait()
+            self._processes = [process for process in self._processes if process.poll() is None]
+            for job, pending in self._pending.items():
+                with contextlib.suppress(OSError, TrustError):
+                    self._start_if_due(job, pending)
+            if not (self._pending or self._processes):
+                self._has_work.clear()
+            await asyncio.sleep(TICK_S)
+
+    def _start_if_due(self, job: str, pending: _PendingDelivery) -> None:
+        now = time.monotonic()
+        if pending.process is not None and pending.process.poll() is not None:
+            pending.process, pending.next_try = None, now + pending.pause_s
+            pending.pause_s = min(2 * pending.pause_s, RETRY_S[1])
+        is_led_here = any(running.id == job for running in self._engine.leader_service.jobs)
+        writes_itself = is_led_here and pending.terms.kind == JobKind.SCRIPT
+        if pending.process or now < pending.next_try or writes_itself:
+            return
+        if FileLock.is_free(self.folder_of(job) / LOCK_FILE):
+            with (self.folder_of(job) / "log").open("ab") as log:
+                pending.process = subprocess.Popen(
+                    [sys.executable, "-P", "-m", "meshwit.client.delivery", str(self._profile), job],
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    **SYSTEM.python_options(os.environ | {"MESHWIT_HOME": str(self._home)}),
+                )
+            self._processes.append(pending.process)
+
+    def _learn(self, records: list[Record]) -> None:
+        for record in records:
+            if (due := payload_of(record, _DueResults)) is not None:
+                self._expect(due, record.owner)
+
+    def _expect(self, due: _DueResults, leader: PeerId) -> None:
+        engine = self._engine
+        if due.submitter != engine.me or due.epoch <= self._find_delivered_epoch(due.job, engine.me):
+            return
+        own = read_state(self.folder_of(due.origin) / _TERMS_FILE, _OwnSubmission)
+        if own is None or not own.terms.folder:
+            return
+        if due.job != due.origin and self.find_own_terms(due.job) is None:
+            if not own.repeats or not (leader == engine.me or engine.mesh.policy.may_stand_by(leader)):
+                return
+            with contextlib.suppress(PeerError):
+                write_state(self.folder_of(due.job) / _TERMS_FILE, _OwnSubmission(own.terms))
+        pending = self._pending.setdefault(due.job, _PendingDelivery(own.terms))
+        if 0 < pending.epoch < due.epoch:
+            pending.next_try, pending.pause_s = 0.0, RETRY_S[0]
+        pending.epoch = max(pending.epoch, due.epoch)
+        self._has_work.set()
+
+    # --- every device that stores a job ------------------------------------------------------------------------------
+
+    def is_undelivered(self, job: str) -> bool:
+        """Whether a job has results that have not reached its owner, as far as the bulletin says."""
+        posted = self._bulletin.replica.read(f"due:{job}", _DueResults).values()
+        return job in self._pending or any(due.epoch > self._find_posted_epoch(job, due.submitter) for due in posted)
+
+    def find_environment(self, spec: JobSpec) -> CallerEnvironment | None:
+        """The environment in which a private job was submitted."""
+        parts = self.private.find(spec.origin) if spec.is_private else None
+        return parts.environment if parts else None
+
+    async def remove_obsolete(self, plans: set[str]) -> None:
+        """Delete the folders of jobs that are no longer stored, except those of these plans."""
+        specs = self._replication.stored_jobs.specs
+        needed = {*plans, *self._pending, *specs, *(spec.origin for spec in specs.values())}
+        with contextlib.suppress(OSError):
+            for folder in list((self._profile / FOLDER).iterdir()):
+                kept_s = RECEIPT_KEPT_S if (folder / _TERMS_FILE).exists() else 86_400.0
+                if folder.name not in needed and time.time() - folder.stat().st_mtime > kept_s:
+                    await asyncio.to_thread(remove_tree, folder)
+
+    def _restore_environment(self, running: RunningJob, spec: JobSpec) -> None:
+        if spec.submitter == self._engine.me and (environment := self.find_environment(spec)):
+            self._engine.services.worker_service.programs.set_environment(running.id, environment)
+
+    def _note_term(self, job: str, term: Term) -> None:
+        spec = self._replication.stored_jobs.specs.get(job)
+        if spec is not None and spec.delivery is not None:
+            due, me = _DueResults(job, spec.origin, spec.submitter, term.epoch), self._engine.me
+            if term.leader == me and self._bulletin.replica.read(f"due:{job}", _DueResults).get(me) != due:
+                self._post(f"due:{job}", due)
+            self._expect(due, term.leader)
+
+    def _is_stored_job_delivered(self, spec: JobSpec) -> bool:
+        term = self._replication.term(spec.id)
+        return term is None or self._find_delivered_epoch(spec.id, spec.submitter) >= term.epoch
+
+    def _find_delivered_epoch(self, job: str, submitter: PeerId) -> int:
+        receipt = read_state(self.folder_of(job) / _RECEIPT_FILE, DeliveryReceipt) or DeliveryReceipt()
+        return max(receipt.epoch, self._find_posted_epoch(job, submitter))
+
+    def _find_posted_epoch(self, job: str, submitter: PeerId) -> int:
+        person_of, posted = self._engine.mesh.policy.person_of, self._bulletin.replica.read(f"delivered:{job}", int)
+        return max((epoch for by, epoch in posted.items() if person_of(by).id == person_of(submitter).id), default=0)
+
+    def _post(self, topic: str, value: object) -> None:
+        with contextlib.suppress(ValueError):  # no room: the devices that store the job still know its term
+            self._bulletin.replica.publish(topic, value, time.time(), time.time() + POSTED_S)

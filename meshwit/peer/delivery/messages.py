@@ -1,0 +1,98 @@
+"""What commands and peers ask each other about the delivery of a job."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final, TypeAlias
+
+import msgspec
+
+from meshwit.model.delivery import DeliveryTerms
+from meshwit.outcome import JobState
+
+FOLDER: Final = "deliveries"
+"""In a profile: one folder per job."""
+JobId: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-z]{1,64}\Z")]
+
+
+class RecordCursor(msgspec.Struct, frozen=True):
+    """A position among the records that count under one leader. Under another one, reading starts over."""
+
+    epoch: int = 0
+    leader: str = ""
+    position: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class RecordQuery(msgspec.Struct, frozen=True):
+    """Asks for a job's next records: the results of its items, or with `changes` those to its folder."""
+
+    job: JobId
+    cursor: RecordCursor = RecordCursor()
+    changes: bool = False
+
+
+class PagedRecord(msgspec.Struct, frozen=True, array_like=True):
+    """An encoded `LogRecord`, and the epoch of the leader that wrote it."""
+
+    epoch: int
+    body: bytes
+    buffers: list[bytes]
+
+
+class RecordPage(msgspec.Struct, frozen=True):
+    """The answer to a `RecordQuery`.
+
+    Attributes:
+        stored: for a command, the blob with the list of `records` instead, if they are large.
+        has_more: further records can be read at once.
+        state, error: how the job has ended, on its last page.
+    """
+
+    cursor: RecordCursor
+    records: list[PagedRecord] = []
+    stored: tuple[str, int] | None = None
+    has_more: bool = False
+    state: JobState | None = None
+    error: str = ""
+
+
+class DeliveryView(msgspec.Struct, frozen=True):
+    """A job's terms, with their blobs on this device.
+
+    Attributes:
+        is_home: it was submitted here.
+        delivered_epoch: that of the leader whose results have all arrived; 0 for none.
+    """
+
+    terms: DeliveryTerms
+    is_home: bool = False
+    delivered_epoch: int = 0
+
+
+class DeliveryReceipt(msgspec.Struct, frozen=True):
+    """All results of the leader with this epoch have arrived; or, with a `problem`, why they have not."""
+
+    epoch: int = 0
+    problem: str = ""
+
+
+class SendingView(msgspec.Struct, frozen=True):
+    """How far a job's inputs have come, by the names of the other devices.
+
+    Attributes:
+        stored: these can continue the job.
+        receiving: the bytes that these have so far.
+        refused: why these cannot.
+        is_over: the job has ended, so nothing needs to be sent.
+    """
+
+    total_bytes: int = 0
+    stored: list[str] = []
+    receiving: dict[str, int] = {}
+    refused: dict[str, str] = {}
+    is_over: bool = False
+
+
+def delivery_folder(profile: Path, job: str) -> Path:
+    """Where a device keeps the state of a job's delivery."""
+    return profile / FOLDER / job

@@ -1,0 +1,25 @@
+"""Named requests between peers; see `remote_jobs.peer_calls`. The body is one buffer."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+ANSWERS_CALLS: Final = "jobs.calls"
+"""The capability of a peer that knows these messages."""
+
+
+class PeerCall(msgspec.Struct, frozen=True, array_like=True, tag=96):
+    """A request for the handler with this name."""
+
+    name: str
+    serial: int
+
+
+class PeerCallResult(msgspec.Struct, frozen=True, array_like=True, tag=97):
+    """The answer, or why there is none."""
+
+    serial: int
+    error: str = ""
+    hint: str = ""
