@@ -22,6 +22,16 @@ _ERRORS: Final = {each.__name__: each for each in (FileNotFoundError, Permission
 _UNPORTABLE: Final = re.compile(r'[\x00-\x1f<>:"|?*]')
 
 
+NOT_SENT_AHEAD: Final = "which was not sent ahead"
+
+
+class UnsentPathError(Exception):
+    """A task needs a file of a submitter that is away. It is no OSError, which an activity might handle."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(f"needs {path}, {NOT_SENT_AHEAD}")
+
+
 def has_deferred_write(result: Any) -> bool:
     """True if a task's result is not final until the leader has written its file."""
     return type(result) is tuple and len(result) == 3 and type(result[0]) is str and result[0] == DEFERRED_WRITE

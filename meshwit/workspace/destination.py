@@ -17,13 +17,23 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
+
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import copy_ownership
 from meshwit.system.leases import is_open_for_writing
 from meshwit.workspace import undo
-from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry, content_size, describe_status, open_content
+from meshwit.workspace.entries import (
+    ABSENT_ENTRY,
+    Entries,
+    EntryKind,
+    PathEntry,
+    content_size,
+    describe_status,
+    open_content,
+)
 from meshwit.workspace.folder_listing import is_internal_name, staging_name
 from meshwit.workspace.journal import FolderJournal
 from meshwit.workspace.observations import CurrentFiles, FileStatus, find_outdated
@@ -59,10 +69,15 @@ _JUNCTION_BIT: Final = 0x20000000
 
 
 class CompletionRecord(NamedTuple):
-    """Marks a task as done in the same transaction as its changes, by appending to or creating `files`."""
+    """Marks a task as done in the same transaction as its changes, by appending to or creating `files`.
+
+    Attributes:
+        note: is called before that, with the changes as they take effect and the `AppliedAttempt.conflicts`.
+    """
 
     files: Sequence[Path] = ()
     write: Callable[[], object] = lambda: None
+    note: Callable[[Entries, list[str]], object] | None = None
 
 
 NO_RECORD: Final = CompletionRecord()
@@ -175,6 +190,8 @@ class Destination:
             return verdict
         plan = _TransactionPlan(self._folder, journal, attempt, current, label)
         plan.add(verdict.actions)
+        if record.note is not None:
+            record.note(plan.describe(verdict.actions), plan.conflicts)
         plan.transaction.records = [(os.fsencode(file.absolute()), _size_of(file)) for file in record.files]
         try:
             with journal.staging([file.spare for file in plan.staged]):
@@ -297,6 +314,15 @@ class _TransactionPlan:
                 self._set_attributes(path, self._now(path), change)
             elif action is not FileAction.DELETE:
                 self._write(path, change, action)
+
+    def describe(self, actions: dict[bytes, FileAction]) -> Entries:
+        """After `add`: the changes under the names and with the times that they get."""
+        changes, names = self._attempt.changes, {file.spare: file.path for file in self.staged}
+        made = {changes[path].source: ABSENT_ENTRY for path, action in actions.items() if action is FileAction.MOVE}
+        for path, action in actions.items():
+            change = msgspec.structs.replace(changes[path], modified_ns=self._time_of(changes[path]), age_ns=0)
+            made[names[self._spares[path]] if action is FileAction.KEEP_BOTH else path] = change
+        return made
 
     def _write(self, path: bytes, change: PathEntry, action: FileAction) -> None:
         now, target = self._now(path), path

@@ -39,7 +39,13 @@ from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.command_results import CommandResults
 from meshwit.peer.leader.script.file_summary import FileSummary
-from meshwit.peer.leader.script.hold_reasons import Question, files_elsewhere, may_have_run, uncertain_commands
+from meshwit.peer.leader.script.hold_reasons import (
+    Question,
+    files_elsewhere,
+    may_have_run,
+    uncertain_commands,
+    waits_for_submitter,
+)
 from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.pending_commands import PendingCommands, is_inline
@@ -316,7 +322,12 @@ class JobLeader(Leader):
         self._verify(now)
         for ended in self._steps.take_ended(now):
             self._answer_step(ended)
-        return self._go_on(now)
+        effects, steps = self._go_on(now), self._dispatcher.steps.values()
+        if not (steps and all(step.is_stuck for step in steps) and self._runs) or self._interpreter.ready:
+            return effects
+        self.failure = waits_for_submitter(list(steps), self._files_at)
+        self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=self.failure))
+        return effects + self._take_effects()
 
     def _go_on(self, now: float) -> list[Effect]:
         """Run the script until it is fully blocked, then start its commands."""

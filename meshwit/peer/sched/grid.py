@@ -390,6 +390,15 @@ class GridScheduler:
             return []
         return self._reports.set_aside(items, now) + self._everyone(now)
 
+    def bring_back(self, items: Sequence[int], now: float) -> list[Effect]:
+        """Make items that were set aside pending again."""
+        self._done = False
+        self.ledger.reopen(items)
+        for item in items:
+            self.ledger.states[item] = ItemState.PENDING
+        self._pending.put(items)
+        return self._everyone(now)
+
     def tick(self, now: float) -> list[Effect]:
         """Time has passed."""
         if self._done:

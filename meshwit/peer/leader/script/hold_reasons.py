@@ -10,10 +10,12 @@ from typing import Any, Final, TypeAlias
 
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
+from meshwit.model.display_text import count_text, one_line
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.script.journal import Journal
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_factory import activities_of, settings_of
+from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 
 Question: TypeAlias = tuple[Path, list[int], str]
@@ -53,21 +55,38 @@ def _by_peer(path: Path, uncertain: Mapping[int, str]) -> list[Question]:
     return [(path, numbers, peer) for peer, numbers in by_peer.items()]
 
 
-def files_elsewhere(pending_commands: Iterable[ScriptCommand], submitter: str, job: str) -> Failure | None:
+def files_elsewhere(
+    pending_commands: Iterable[ScriptCommand], submitter: str, job: str, *, has_stand_in: bool = False
+) -> Failure | None:
     """Report that a job must resume at `submitter`, which has its files; None if no command needs them.
 
-    An empty `submitter` means the files are local.
+    An empty `submitter` means the files are local. A stand-in folder serves all but the programs outside Grid steps.
     """
     for command in pending_commands if submitter else ():
         if not isinstance(command, SleepCommand):
             local = next((each for each in activities_of(command) if each.local), None)
+            if has_stand_in:
+                is_prepared = isinstance(command, StepCommand) and command.paths is not None
+                local = next((each for each in activities_of(command) if each.runs_program and not is_prepared), None)
             if local is not None:
+                subject = "the command" if local.runs_program else f"`{local.name}`"
                 message = (
-                    f"`{local.name}` works on files on {submitter}, where the job was submitted: it continues "
+                    f"{subject} works on files on {submitter}, where the job was submitted: it continues "
                     f"there when that device is back, or with `meshwit resume {job}` there"
                 )
                 return Failure(message, command.span, local.name)
     return None
+
+
+def waits_for_submitter(steps: Sequence[StepRun], submitter: str) -> Failure:
+    """Name what the parked items of these steps need."""
+    parked = [(step, item, reason) for step in steps for item, reason in sorted(step.parked.items())]
+    named = [
+        f"{'it' if step.single else step.item_text(item)} {one_line(reason, 200)}"
+        for step, item, reason in parked[:ITEMS_NAMED_MAX]
+    ]
+    subject = f"{count_text(len(parked), 'item')} {'waits' if len(parked) == 1 else 'wait'}"
+    return Failure(f"{subject} for {submitter or 'the submitter'}: {'; '.join(named)}", steps[0].span)
 
 
 def may_have_run(

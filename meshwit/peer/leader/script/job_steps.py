@@ -7,7 +7,7 @@ of `OnError`, since no item could succeed.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -47,6 +47,9 @@ class JobSteps:
         peer: name of this peer, for messages.
         numbers: gives step numbers, unique within the peer.
         defaults: settings of steps that the script does not set.
+
+    Attributes:
+        on_open: may give a new step a gate.
     """
 
     def __init__(
@@ -60,6 +63,7 @@ class JobSteps:
         defaults: StepSettings,
         estimates: ItemEstimates,
     ) -> None:
+        self.on_open: Callable[[StepRun], None] = lambda _: None
         self._peer = peer
         self._dispatcher = dispatcher
         self._answers = answers
@@ -90,6 +94,7 @@ class JobSteps:
         step.since = self._journal_effects.since(command.path)
         activities = activities_of(command)
         self._skip(step, now)
+        self.on_open(step)
         eligible = self._dispatcher.eligible(step, activities)
         if not (eligible or step.ended or self._dispatcher.able_clusters(step, activities)):
             workers = self._dispatcher.workers.values()
@@ -100,8 +105,22 @@ class JobSteps:
             self._reporter.began(step, command.span, dict(planned_shares(eligible, step.activity)), now)
             self._report_given_up(step, now)
         self._by_path[step.path] = step.number
+        self._pace(step, now)
         self._dispatcher.open(step, activities, eligible, now)
+        self._pace(step, now)  # now for the slots of its workers
         return self._end(step, now) if step.ended else None
+
+    def _pace(self, step: StepRun, now: float) -> None:
+        if step.gate is None or step.ended:
+            return
+        self._dispatcher.carry_out(step, step.gate.advance(step.slots, now), now)
+        if (halt := step.gate.pace.find_halt(step.scheduler.ledger.unsettled)) is None:
+            return
+        item, error = halt
+        if error:
+            step.fault = item, TaskFault("raised", error)
+        else:
+            self.learned(step, range(step.total), [None] * step.total, now)
 
     def _made(self, command: CallCommand | StepCommand) -> StepRun:
         if isinstance(command, CallCommand):
@@ -169,6 +188,9 @@ class JobSteps:
                 self._answers.record_given_up(step, faults, PeerId(""))
                 for item, fault in faults.items():
                     self._reporter.item_failed(step, item, fault, "", now, retried=False)
+        for step in self._dispatcher.steps.values():
+            if step.gate is not None:
+                self._pace(step, now)
         for step in [step for step in self._dispatcher.steps.values() if step.ended or not step.has_members]:
             if step.ended:
                 yield self._end(step, now)

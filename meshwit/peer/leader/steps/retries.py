@@ -14,6 +14,12 @@ FINAL_KINDS: Final = frozenset({"killed", "unloadable", "unencodable"})
 """Error kinds that a retry would only repeat."""
 DISCARDED: Final = "discarded"
 """The error kind of a program's attempt that does not count. `RepeatPolicy` limits the repeats."""
+CONTESTED: Final = "contested"
+"""The same, if the next attempt must run while no other item does."""
+RUN_FAILED: Final = "run-failed"
+"""The error kind of a program whose last try has failed."""
+NEEDS_SUBMITTER: Final = "needs-submitter"
+"""The error kind of an item that waits for the submitter's device. Its message completes "it ..."."""
 
 
 class Retries:

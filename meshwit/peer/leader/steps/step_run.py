@@ -26,7 +26,8 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.time_left import TimeLeft
 from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
-from meshwit.peer.leader.steps.retries import DISCARDED, Retries
+from meshwit.peer.leader.steps.item_gate import ItemGate
+from meshwit.peer.leader.steps.retries import CONTESTED, DISCARDED, NEEDS_SUBMITTER, RUN_FAILED, Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import LoanTerms
 from meshwit.peer.sched.config import SchedulerConfig
@@ -136,6 +137,11 @@ class StepRun:
         """The workers that can give its tasks a file view."""
         self.builders: set[PeerId] = set()
         """Peers that may hand back a failed item while they build an environment for it."""
+        self.gate: ItemGate | None = None
+        self.parked: dict[int, str] = {}
+        """The items that wait for the submitter's device, each with the reason."""
+        self.parks_failures = False
+        """Only that device can tell whether a failure is the item's own."""
         self._retries = Retries(settings)
         self._attribution = FailureAttribution()
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
@@ -198,6 +204,11 @@ class StepRun:
     def ended(self) -> bool:
         """True if every item has its outcome, or one has failed for good."""
         return self.fault is not None or self.done == self.total
+
+    @property
+    def is_stuck(self) -> bool:
+        """True if all items that are left wait for the submitter."""
+        return bool(self.parked) and not self.scheduler.ledger.unsettled
 
     @property
     def has_members(self) -> bool:
@@ -267,6 +278,7 @@ class StepRun:
         self._make_room(number + 1)
         self.values[number] = value
         self._settled[number] = 1
+        self.parked.pop(number, None)
 
     def _make_room(self, count: int) -> None:
         """Grow the value list on demand: allocating millions of entries at once would block the loop."""
@@ -295,11 +307,21 @@ class StepRun:
         retried: list[int] = []
         final: list[int] = []
         postponed: list[int] = []
-        for number in fresh:
-            if number in faults and faults[number].kind == "environment" and peer in self.builders:
+        withheld: list[int] = []
+        for number in filter(faults.__contains__, fresh):
+            fault = faults[number]
+            if fault.kind == "environment" and peer in self.builders:
                 postponed.append(number)
-            elif number in faults:
-                (retried if self._should_retry(number, peer, faults[number]) else final).append(number)
+            elif fault.kind == CONTESTED and self.gate is not None:
+                self.gate.isolate(number)
+                withheld.append(number)
+            elif fault.kind not in (NEEDS_SUBMITTER, RUN_FAILED) and self._should_retry(number, peer, fault):
+                retried.append(number)
+            elif fault.kind == NEEDS_SUBMITTER or (self.parks_failures and fault.kind != RUN_FAILED):
+                self.parked[number] = fault.message if fault.kind == NEEDS_SUBMITTER else f"failed: {fault.message}"
+                withheld.append(number)
+            else:
+                final.append(number)
         barred = self._attribution.finished(peer, [number for number, _ in good], self.done_by)
         self._done_on(peer, len(good) + len(final))
         effects: list[Effect] = []
@@ -307,6 +329,8 @@ class StepRun:
             self.done += len(good)
             self._measure(peer, [number for number, _ in good], [took for _, took in good])
             effects += self.scheduler.finished(peer, [number for number, _ in good], [took for _, took in good], now)
+        if withheld:
+            effects += self.scheduler.failed(peer, withheld, False, now)
         if postponed:
             effects += self.scheduler.failed(peer, postponed, True, now)
         if retried:

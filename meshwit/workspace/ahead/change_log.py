@@ -1,0 +1,188 @@
+"""The change sets that one device has made or applied, in a file that is extended together with the folder.
+
+So whoever is killed, the log says exactly which runs the folder has, and none is applied twice.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import struct
+import zlib
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.blob import BlobSource
+from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
+from meshwit.workspace.ahead.manifest import describe_omitted, read_entry
+from meshwit.workspace.entries import (
+    ABSENT_ENTRY,
+    Content,
+    ContentPacker,
+    Entries,
+    EntryKind,
+    PathEntry,
+    content_size,
+    stored,
+)
+from meshwit.workspace.journal import hold_lock, lock_path, recover
+from meshwit.workspace.paths import parents, status_of
+
+FILE: Final = "changes"
+INLINE_BYTES_MAX: Final = 4096
+"""Larger contents are blobs, since a new leader has all sets in memory."""
+FREE_BYTES_MIN: Final = 500 * 10**6
+_HEAD: Final = struct.Struct("<II")
+
+
+class LoggedSet(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A set in the log.
+
+    Attributes:
+        versions: the size and time of its files on this disk afterwards.
+        is_foreign: another leader made it.
+        is_rejected: it did not fit the folder, so its run must be repeated.
+        notes: how it was applied differently, for the user.
+    """
+
+    change_set: ChangeSet
+    versions: dict[bytes, tuple[int, int]] = {}
+    is_foreign: bool = False
+    is_rejected: bool = False
+    notes: list[str] = []
+
+
+class LogReader:
+    """Reads what has been added to a log."""
+
+    def __init__(self, file: Path) -> None:
+        self.file, self.offset = file, 0
+
+    def read(self) -> Iterator[LoggedSet]:
+        """The complete entries since the last call. Raises OSError."""
+        with contextlib.suppress(FileNotFoundError), self.file.open("rb") as file:
+            file.seek(self.offset)
+            while len(head := file.read(_HEAD.size)) == _HEAD.size:
+                length, checksum = _HEAD.unpack(head)
+                if not length or len(body := file.read(length)) < length or zlib.crc32(body) != checksum:
+                    return
+                self.offset += _HEAD.size + length
+                yield msgspec.msgpack.decode(body, type=LoggedSet)
+
+
+class ChangeLog:
+    """The log of one job and folder, which several processes may share. Methods raise OSError.
+
+    Args:
+        may_omit: the folder is the destination, so contents are left out if space is short.
+
+    Attributes:
+        runs: the latest try of each run, by its key.
+        rejected: the runs that must be repeated, by their keys.
+        versions, notes: of all entries.
+    """
+
+    def __init__(self, file: Path, folder: Path, store: BlobSource, *, may_omit: bool = False) -> None:
+        self.file, self.folder = file, folder
+        self.runs: dict[bytes, RecordedRun] = {}
+        self.rejected: dict[bytes, RecordedRun] = {}
+        self.versions: dict[bytes, tuple[int, int]] = {}
+        self.notes: list[str] = []
+        self._store, self._may_omit, self._reader = store, may_omit, LogReader(file)
+        self._seen: set[object] = set()
+        self._stored_bytes = 0
+        self._folder_lock = lock_path(folder)
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other processes from adding sets, and learn of those that they have added."""
+        with hold_lock(self.file.with_suffix(".lock")):
+            recover([self._folder_lock])
+            self._catch_up()
+            if (status := status_of(self.file)) and status.st_size > self._reader.offset:
+                os.truncate(self.file, self._reader.offset)
+            yield
+            self._catch_up()
+
+    def _catch_up(self) -> None:
+        for logged in self._reader.read():
+            self._seen.add(logged.change_set.stamp)
+            self.versions |= logged.versions
+            self.notes += logged.notes
+            if (run := logged.change_set.run) is None:
+                continue
+            if logged.is_rejected:
+                self.rejected[run.key] = run
+            else:
+                self._seen.add(run.identity)
+                self.runs[run.key] = run
+                self.rejected.pop(run.key, None)
+
+    def has(self, change_set: ChangeSet) -> bool:
+        """Whether a set has been handled, or its run has ended here."""
+        if change_set.stamp in self._seen or (run := change_set.run) is None:
+            return change_set.stamp in self._seen
+        return run.identity in self._seen or self.find_ended(run.key, run.generation) is not None
+
+    def find_ended(self, key: bytes, generation: int) -> RecordedRun | None:
+        """The last try of a run, if the folder has it."""
+        run = self.runs.get(key)
+        return run if run and not run.is_retried and run.generation >= generation else None
+
+    def append(self, logged: LoggedSet, written: Iterable[bytes] = ()) -> None:
+        """Within `locked`: add an entry, with the present versions of the `written` paths."""
+        found = ((path, status_of(self.folder / os.fsdecode(path))) for path in written)
+        versions = {path: (status.st_size, status.st_mtime_ns) for path, status in found if status}
+        body = msgspec.msgpack.encode(msgspec.structs.replace(logged, versions=versions))
+        with self.file.open("ab") as file:
+            file.write(_HEAD.pack(len(body), zlib.crc32(body)) + body)
+
+    def has_room(self, size: int = 0) -> bool:
+        """Whether the contents of the log stay below the free space, with this many further bytes."""
+        return shutil.disk_usage(self.file.parent).free > FREE_BYTES_MIN + self._stored_bytes + 2 * size
+
+    def keep_content(self, content: Content) -> Content:
+        """The form in which a set holds content."""
+        self._stored_bytes += content_size(content)
+        is_large = isinstance(content, bytes) and len(content) > INLINE_BYTES_MAX
+        return stored(self._store.put(content)) if isinstance(content, bytes) and is_large else content
+
+    def keep_change(self, change: PathEntry) -> PathEntry:
+        """The form in which a set holds a change."""
+        if change.content is None or content_size(change.content) <= INLINE_BYTES_MAX:
+            return change
+        if self._may_omit and not self.has_room():
+            return PathEntry(EntryKind.OMITTED, is_file=True)
+        return msgspec.structs.replace(change, content=self.keep_content(change.content))
+
+    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False) -> None:
+        """Add a set with the present state of paths that were changed in the folder itself."""
+        changes: Entries = {}
+        waiting = list(dict.fromkeys(paths))
+        for path in waiting:
+            changes[path] = self._read(path)
+            if changes[path].kind is EntryKind.FOLDER:
+                waiting += [path + b"/" + os.fsencode(name) for name in os.listdir(self.folder / os.fsdecode(path))]
+            elif changes[path].kind is EntryKind.ABSENT:
+                gone = (parent for parent in parents(path) if not os.path.lexists(self.folder / os.fsdecode(parent)))
+                changes |= dict.fromkeys(gone, ABSENT_ENTRY)
+        if changes or is_incomplete:
+            with self.locked():
+                self.append(LoggedSet(ChangeSet(changes=changes, is_incomplete=is_incomplete)), changes)
+
+    def _read(self, path: bytes) -> PathEntry:
+        file = self.folder / os.fsdecode(path)
+        for _ in range(3):  # another task may be replacing it
+            if (status := status_of(file)) is None:
+                return ABSENT_ENTRY
+            if self._may_omit and status.st_size > INLINE_BYTES_MAX and not self.has_room(status.st_size):
+                return describe_omitted(status)
+            entry = read_entry(file, status, ContentPacker(self._store, INLINE_BYTES_MAX))
+            if entry.kind is not EntryKind.OMITTED or self._may_omit:
+                self._stored_bytes += entry.size
+                return entry
+        raise OSError(f"{os.fsdecode(path)} cannot be stored for delivery")

@@ -1,0 +1,118 @@
+"""The folder in which a standby continues a job. What was not sent is an empty file or folder that nobody may use."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from meshwit.blob import BlobSource
+from meshwit.workspace.ahead.change_sets import FolderState, PathState
+from meshwit.workspace.ahead.manifest import CallerTraits
+from meshwit.workspace.entries import Entries, EntryKind, PathEntry
+from meshwit.workspace.paths import below, parents
+
+_ROOT, _DESCRIPTION = "meshwit-stand-in", "stand-in.msgpack"
+
+
+class StandIn(msgspec.Struct, frozen=True, dict=True):
+    """A folder that has been laid out.
+
+    Attributes:
+        root: stands for the root folder of the submitter.
+        caller_folder: the job's folder below that, as an absolute path.
+        unsent: by the paths that changes have.
+        arch, profile, read_only: see `SoftwareManifest`; empty if there is none.
+    """
+
+    root: bytes
+    caller_folder: bytes
+    unsent: Entries
+    traits: CallerTraits
+    arch: str = ""
+    profile: bytes = b""
+    read_only: set[bytes] = set()
+
+    @cached_property
+    def folder(self) -> Path:
+        """The job's folder."""
+        return Path(os.fsdecode(self.root + self.caller_folder))
+
+    @cached_property
+    def _partial_folders(self) -> dict[bytes, bytes]:
+        return {parent: path for path in self.unsent for parent in parents(path)}
+
+    def shorten(self, file: bytes) -> bytes:
+        """A path on this device, in the form that changes have."""
+        path = file.replace(os.sep.encode(), b"/").removeprefix(self.root.replace(os.sep.encode(), b"/"))
+        return path.removeprefix(self.caller_folder + b"/")
+
+    def find_unsent(self, path: bytes, *, with_contents: bool = False) -> bytes:
+        """An unsent path at or above this one, or `with_contents` below it; empty if there is none."""
+        found = next((part for part in (*parents(path), path) if part in self.unsent), b"")
+        return found or (self._partial_folders.get(path, b"") if with_contents and not path.startswith(b"/") else b"")
+
+
+def find_stand_in(folder: Path) -> StandIn | None:
+    """The description of a job's folder, if it is a stand-in."""
+    for above in folder.parents:
+        if above.name == _ROOT and (file := above.with_name(_DESCRIPTION)).is_file():
+            return msgspec.msgpack.decode(file.read_bytes(), type=StandIn)
+    return None
+
+
+def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software: bool) -> StandIn:
+    """Write a state below a new folder. Raises OSError and ValueError, also for names that this disk cannot have."""
+    root, software = Path(os.path.realpath(place), _ROOT), state.software if with_software else None
+    caller_folder = state.manifest.folder if software else b"/folder"
+    below(root, caller_folder[1:]).mkdir(parents=True)
+    unsent: Entries = {}
+    folders = []
+    for path, found in _list_reachable(state, with_outside=software is not None):
+        file = below(root, (path if path.startswith(b"/") else caller_folder + b"/" + path)[1:])
+        file.parent.mkdir(parents=True, exist_ok=True)
+        if (entry := _write(file, found, store)).kind is EntryKind.OMITTED:
+            unsent[path] = entry
+        elif entry.kind is EntryKind.FOLDER and entry.modified_ns:
+            folders.append((file, entry.modified_ns))
+    for file, modified_ns in folders:
+        os.utime(file, ns=(modified_ns, modified_ns))
+    stand_in = StandIn(os.fsencode(root), caller_folder, unsent, state.manifest.traits)
+    if software is not None:
+        stand_in = replace(stand_in, arch=software.arch, profile=software.profile, read_only=state.read_only)
+    root.with_name(_DESCRIPTION).write_bytes(msgspec.msgpack.encode(stand_in))
+    return stand_in
+
+
+def _list_reachable(state: FolderState, *, with_outside: bool) -> Iterator[tuple[bytes, PathState]]:
+    """The paths that have only folders above them, so that nothing is written through a link."""
+    for path, found in sorted(state.paths.items()):
+        above = (state.paths[parent].entry.kind for parent in parents(path) if parent in state.paths)
+        is_reachable = all(kind in (EntryKind.FOLDER, EntryKind.ABSENT) for kind in above)
+        if is_reachable and found.entry.kind is not EntryKind.ABSENT and (with_outside or not os.path.isabs(path)):
+            yield path, found
+
+
+def _write(file: Path, state: PathState, store: BlobSource) -> PathEntry:
+    entry = state.entry
+    if entry.kind is EntryKind.LINK and isinstance(entry.content, bytes):
+        with contextlib.suppress(OSError):  # Windows may not allow it
+            file.symlink_to(os.fsdecode(entry.content))
+            return entry
+        entry = PathEntry(EntryKind.OMITTED, is_file=True)
+    if entry.kind is EntryKind.FILE:
+        with file.open("xb") as opened:
+            state.write(opened, store)
+        os.utime(file, ns=(entry.modified_ns, entry.modified_ns))
+        file.chmod(entry.mode | 0o400)
+    elif entry.is_file:
+        file.touch(exist_ok=False)
+    else:
+        file.mkdir(exist_ok=True)
+        file.chmod(entry.mode | 0o700)
+    return entry
