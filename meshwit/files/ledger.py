@@ -31,6 +31,10 @@ class FileAccess(enum.StrEnum):
     REMOVE = "x"
     OPEN = "o"
     """Took the path for its own use: a write if the activity is declared as an `effect`, otherwise a read."""
+    SET_ASIDE = "k"
+    """Renamed a file of the user to this path, before writing its own."""
+    UNKNOWN = "u"
+    """Ran a program in the folder itself, which may have changed anything."""
 
 
 FileUse: TypeAlias = tuple[FileAccess, str]
@@ -40,6 +44,8 @@ _BY_LETTER: Final = {each.value: each for each in FileAccess}
 
 TASK_ENTRIES: Final[list[str]] = []
 """The entries of the task that this worker process is running."""
+RENAMED_TO: Final[list[str]] = []
+"""The files that this process has set aside, until `Context.record` adds them with the write that follows."""
 
 
 def drop_reads(entries: Iterable[str]) -> list[str]:

@@ -24,6 +24,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.files.atomic_write import whole_file
+from meshwit.files.ledger import RENAMED_TO
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -205,14 +206,19 @@ def set_aside(path: Path) -> Path:
     number = 1
     while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
         number += 1
-    return path.rename(other)
+    return _rename(path, other)
 
 
 def keep_original(path: Path) -> Path:
     """Keep the original of a file edited in place, under a name that patterns like `*.jpg` do not match. Raises
     OSError."""
     kept = path.with_name(f"{path.name}_original")
-    return set_aside(path) if kept.exists() else path.rename(kept)
+    return set_aside(path) if kept.exists() else _rename(path, kept)
+
+
+def _rename(path: Path, other: Path) -> Path:
+    RENAMED_TO.append(str(path.rename(other)))
+    return other
 
 
 def holds(path: Path, blob: Blob) -> bool:

@@ -18,11 +18,12 @@ PREPARED_RUN: Final = "\0run"
 """Begins the item `(PREPARED_RUN, item, request)` of a task that runs a program."""
 SMALL_BYTES_MAX: Final = 256 * 1024
 """Larger files are blobs. Lower: more files cost a hash, a copy and a request. Higher: a recalled batch wastes more."""
+NOT_SENT_AHEAD: Final = "which was not sent ahead"
+"""Marks the message of an `UnsentPathError`, whose type does not reach the leader."""
+STAND_IN_ROOT: Final = "meshwit-stand-in"
+"""The name of a folder above every stand-in."""
 _ERRORS: Final = {each.__name__: each for each in (FileNotFoundError, PermissionError, ValueError)}
 _UNPORTABLE: Final = re.compile(r'[\x00-\x1f<>:"|?*]')
-
-
-NOT_SENT_AHEAD: Final = "which was not sent ahead"
 
 
 class UnsentPathError(Exception):

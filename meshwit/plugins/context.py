@@ -14,17 +14,20 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.ledger import (
+    RENAMED_TO,
     FileAccess,
 )
 from meshwit.files.overwrite_protection import RunStart
-from meshwit.files.received_files import SentFile, place_copy, sent_content
+from meshwit.files.received_files import STAND_IN_ROOT, SentFile, UnsentPathError, place_copy, sent_content
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 
 if TYPE_CHECKING:
     from meshwit.plugins.programs import one_run
+    from meshwit.workspace.ahead import stand_in as stand_ins
 else:
     one_run = lazy_module("meshwit.plugins.programs.one_run")
+    stand_ins = lazy_module("meshwit.workspace.ahead.stand_in")
 
 
 class Context:
@@ -52,6 +55,7 @@ class Context:
         variables: the environment that the caller of `meshwit each` shares with this device.
         view_access: the fields of the step's `ViewAccess`, if its programs can have a file view.
         run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
+        stand_in: describes the first root, if that replaces the folder of a submitter that is away.
     """
 
     def __init__(
@@ -92,6 +96,7 @@ class Context:
         self._warned = False
         self._cache = scratch
         self._first = os.path.join(self.roots[0], "") if self.roots else ""
+        self.stand_in = stand_ins.find_stand_in(self.roots[0]) if STAND_IN_ROOT in self._first else None
 
     def progress(self, fraction: float) -> None:
         """Report the task's progress, from 0 to 1; takes a microsecond."""
@@ -131,7 +136,18 @@ class Context:
 
     def record(self, access: FileAccess, file: Path | str) -> None:
         """Add a resolved path to the job's file ledger, which `resume` and the job's report query."""
-        self._ledger(access + str(file).removeprefix(self._first).replace(os.sep, "/"))
+        for use, path in (*((FileAccess.SET_ASIDE, renamed) for renamed in RENAMED_TO), (access, str(file))):
+            self._ledger(use + path.removeprefix(self._first).replace(os.sep, "/"))
+        RENAMED_TO.clear()
+
+    def require_sent(self, file: Path | str, *, with_contents: bool = False) -> None:
+        """Raise UnsentPathError if only the job's submitter, which is away, has an absolute path."""
+        if self.stand_in is not None:
+            if not Path(file).is_relative_to(self.roots[0]):
+                raise UnsentPathError(str(file))
+            path = self.stand_in.shorten(os.fsencode(file))
+            if unsent := self.stand_in.find_unsent(path, with_contents=with_contents):
+                raise UnsentPathError(unsent.decode(errors="replace"))
 
     def inside_roots(self, path: str) -> Path:
         """`resolve` a path, and record it as written if the activity is an `effect`, otherwise as read."""
@@ -158,7 +174,8 @@ class Context:
                     return None
         except (OSError, ValueError):
             return None
-        return (name, found.st_size) if stat.S_ISREG(found.st_mode) else None
+        may_be_unsent = self.stand_in is not None and not found.st_size
+        return (name, found.st_size) if stat.S_ISREG(found.st_mode) and not may_be_unsent else None
 
     def resolve(self, path: str) -> Path:
         """The absolute path, if it is inside an allowed root after resolving links. Otherwise raises
@@ -172,6 +189,7 @@ class Context:
             )
         real = _real_path(os.path.join(self.roots[0], path))
         full = Path(real)
+        self.require_sent(full, with_contents=True)
         if real.startswith(self._first) or any(full.is_relative_to(root) for root in self.roots):
             return full
         allowed = ", ".join(str(root) for root in self.roots)

@@ -23,7 +23,8 @@ from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.run_host import find_missing_locales
 from meshwit.system import SYSTEM
-from meshwit.workspace.entries import Content, ContentPacker, EntryKind, PathEntry
+from meshwit.workspace.ahead.manifest import CallerTraits
+from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.parent_folders import describe_lineage, list_project_settings
 from meshwit.workspace.paths import shown
@@ -118,6 +119,7 @@ class CallerFolder:
         self._umask = SYSTEM.umask()
         self._lock = threading.Lock()
         self._number = 0
+        self._unsent: Entries = {}
         self._snapshots: dict[Audience, tuple[int, FolderSnapshot, Content]] = {}
 
     def refresh(self) -> None:
@@ -166,7 +168,7 @@ class CallerFolder:
             may_be_copied: it may go to another device that has no view.
         """
         audience = self.audience if audience is None else audience
-        needs = CommandNeeds(command, self.folder, self._environment, values, options.local_paths)
+        needs = self._find_needs(command, values, options)
         is_alone = course.place is RunPlace.IN_PLACE
         has_view = bool(self.view) and course.may_view and not (options.in_place or is_alone or needs.names_device)
         is_for_views = has_view and not may_be_copied
@@ -229,6 +231,25 @@ class CallerFolder:
         """A request for the new files of this job's interrupted runs. A peer of an earlier release does nothing."""
         return pack(RunRequest(command=b"", job=self.token, wants_leftovers=True), (), self.store)
 
+    @cached_property
+    def traits(self) -> CallerTraits:
+        """What copies on the owner's other devices need to know of this one."""
+        found = folder_variables(self._environment, self.folder)
+        try:
+            top_names = frozenset(map(os.fsencode, os.listdir("/")))
+        except OSError:  # as on Android
+            top_names = frozenset(map(os.fsencode, ("sdcard", "storage", *self.folder.parts[1:2])))
+        return CallerTraits(
+            lineage=msgspec.msgpack.encode(describe_lineage(self.folder, Audience.OWNER)),
+            real_root=os.fsencode(self.folder.drive),
+            caller_programs=b"/".join(sorted(list_programs(self.search_path))),
+            folder_variables={os.fsencode(name): list(map(os.fsencode, entries)) for name, entries in found.items()},
+            top_names=top_names,
+        )
+
+    def _find_needs(self, command: str, values: Sequence[str], options: CommandOptions) -> CommandNeeds:
+        return CommandNeeds(command, self.folder, self._environment, values, options.local_paths)
+
     def _variables(self, needs: CommandNeeds, options: CommandOptions) -> dict[str, str]:
         variables = self._locale | {name: value for name, value in needs.variables.items() if name not in _OF_DEVICE}
         for name in (*options.variables, *map(function_variable, options.variables)):
@@ -249,8 +270,8 @@ class CallerFolder:
         is_owner = audience is Audience.OWNER
         fields = {
             "lineage": lineage,
-            "real_root": os.fsencode(self.folder.drive) if is_owner else None,
-            "folder_variables": self._folder_variables if is_owner else {},
+            "real_root": self.traits.real_root if is_owner else None,
+            "folder_variables": self.traits.folder_variables if is_owner else {},
             "caller_programs": (
                 self._all_programs
                 if is_owner and self.is_unrestricted
@@ -263,10 +284,10 @@ class CallerFolder:
         with self._lock:
             known, number = self._snapshots.get(audience), self._number
             if known is None or known[0] != number:
-                snapshot = FolderSnapshot(self.folder, self.store, audience=audience, earlier=known and known[1])
-                lineage = (
-                    known[2] if known else self._share(msgspec.msgpack.encode(describe_lineage(self.folder, audience)))
+                snapshot = FolderSnapshot(
+                    self.folder, self.store, audience=audience, earlier=known and known[1], unsent=self._unsent
                 )
+                lineage = known[2] if known else self._share(self._describe_lineage(audience))
                 known = self._snapshots[audience] = number, snapshot, lineage
             return known
 
@@ -274,14 +295,13 @@ class CallerFolder:
     def _described(self) -> FolderSnapshot:
         return FolderSnapshot(self.folder, None)
 
-    @cached_property
-    def _folder_variables(self) -> dict[bytes, list[bytes]]:
-        found = folder_variables(self._environment, self.folder)
-        return {os.fsencode(name): list(map(os.fsencode, entries)) for name, entries in found.items()}
+    def _describe_lineage(self, audience: Audience) -> bytes:
+        is_owner = audience is Audience.OWNER
+        return self.traits.lineage if is_owner else msgspec.msgpack.encode(describe_lineage(self.folder, audience))
 
     @cached_property
     def _all_programs(self) -> Content:
-        return self._share(b"/".join(sorted(list_programs(self.search_path))))
+        return self._share(self.traits.caller_programs)
 
     def _share(self, data: bytes) -> Content:
         return ContentPacker(self.store, _SHARED_INLINE_BYTES).data(data)

@@ -10,7 +10,7 @@ import glob
 import os
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -58,7 +58,10 @@ class CommandNeeds:
         environment: Mapping[str, str],
         values: Sequence[str] = (),
         local_paths: Sequence[bytes] = (),
+        top_names: Container[bytes] | None = None,
     ) -> None:
+        """`top_names` are those of the caller's root folder, if that is on another device."""
+        self._top_names = top_names
         self._local = tuple(os.fsdecode(path).replace(os.sep, "/") + "/" for path in local_paths)
         self.names_device = False
         self.paths: dict[str, None] = {}
@@ -123,6 +126,11 @@ class CommandNeeds:
                     if path.endswith(".sh") or _SHELL_SCRIPT.match(code):
                         self._read(code.decode(errors="surrogateescape"))
 
+    def _has_top(self, top: str) -> bool:
+        if self._top_names is not None:
+            return top == "/" or not top.startswith("/") or os.fsencode(top[1:]) in self._top_names
+        return os.path.isabs(top := os.path.expanduser(top)) and os.path.lexists(top)
+
     def _resolve(self, text: str) -> list[str]:
         """The paths in the folder that a string may mean. Notes one that is outside."""
         known = text.partition(UNKNOWN)[0].replace(os.sep, "/")
@@ -132,7 +140,7 @@ class CommandNeeds:
             return []
         self.names_device |= known.startswith(("/dev/", "/proc/", "/sys/"))
         if root := re.match(r"~[^/]*|/[^/]+|/$|[A-Za-z]:/", known):  # it does not exist for `sed /x/d`
-            if os.path.isabs(top := os.path.expanduser(root[0])) and os.path.lexists(top):
+            if self._has_top(root[0]):
                 self.outside = self.outside or known
                 return []
             if known.startswith("/"):

@@ -19,7 +19,7 @@ from meshwit.blob import Blob
 from meshwit.file_view.support import TURNED_OFF, NoViewError, is_wanted
 from meshwit.lazy import lazy_module
 from meshwit.programs.home_copy import HomeCopy
-from meshwit.programs.messages import HOME_VARIABLE, Packed, RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import HOME_VARIABLE, Packed, RunOutcome, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.run_host import (
     RunHost,
@@ -51,7 +51,12 @@ _stubs_of: Final = lru_cache(1)(ProgramStubs)
 def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, Packed]:
     """Run a request, and return the reply, also packed. Raises OSError or ValueError if it cannot start here."""
     request = unpack(packed, RunRequest)
-    if request.wants_leftovers:
+    host = host._replace(
+        variables=request.caller_variables or host.variables, is_home=host.is_home and not request.is_away
+    )
+    if request.reply:
+        reply = unpack([request.reply], RunOutcome).reply
+    elif request.wants_leftovers:
         reply = RunReply(changes=collect_leftovers(host.scratch, request.job, ContentPacker(host.store)))
     else:
         reply = _Execution(request, host, packed[1], log=log).perform()

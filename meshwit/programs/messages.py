@@ -52,6 +52,10 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         view: it runs in a file view where one is possible. The other fields then describe the fallback.
         local_paths: these are each device's own.
         folder_variables: the entries of variables with paths in the folder; see `job_environment.folder_variables`.
+        caller_variables: those that this device may know, unless the job's stream carries them.
+        is_away: no device is the caller's, not even that of the job's leader.
+        trace: on the caller's device, the file in which its view lists the paths that it uses.
+        reply: the encoded `RunOutcome` of a run that has ended under an earlier leader. Nothing runs then.
     """
 
     command: bytes
@@ -83,6 +87,10 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     folder_variables: dict[bytes, list[bytes]] = {}
     view: ViewTerms | None = None
     local_paths: tuple[bytes, ...] = ()
+    caller_variables: dict[str, str] = {}
+    is_away: bool = False
+    trace: bytes = b""
+    reply: bytes = b""
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -136,6 +144,15 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     def failed(self, error: str) -> RunReply:
         """The same output, with an error and no changes."""
         return msgspec.structs.replace(self, exit_code=-1, error=error, changes={})
+
+
+class RunOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A try that counts, without its changes. `warnings` are codes and messages."""
+
+    reply: RunReply
+    command: bytes = b""
+    slot: int = 1
+    warnings: list[tuple[str, str]] = []
 
 
 def derive_view_proof(secret: str) -> str:

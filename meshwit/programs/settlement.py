@@ -252,14 +252,20 @@ class Settlement:
         if not attempt.sees_all and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
             message = f"it deleted {shown(deleted)} and left no file of a similar name; `meshwit undo` restores it"
             warnings.append(ActivityWarning("file-deleted", message))
-        for path in attempt.findings.with_copy_path[:1]:
-            warnings.append(ActivityWarning("copy-path", f"{shown(path)} contains the path of a temporary copy"))
-        for locale in reply.missing_locales[:1]:
-            message = f"{reply.device} lacks the locale {locale}, and ran it with a neutral one in UTF-8"
-            warnings.append(ActivityWarning("locale-missing", message))
-        if reply.left_processes:
-            warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
-        return warnings
+        return warnings + list_run_warnings(reply)
+
+
+def list_run_warnings(reply: RunReply) -> list[ActivityWarning]:
+    """The warnings that do not depend on the folder."""
+    warnings = []
+    for path in reply.findings.with_copy_path[:1]:
+        warnings.append(ActivityWarning("copy-path", f"{shown(path)} contains the path of a temporary copy"))
+    for locale in reply.missing_locales[:1]:
+        message = f"{reply.device} lacks the locale {locale}, and ran it with a neutral one in UTF-8"
+        warnings.append(ActivityWarning("locale-missing", message))
+    if reply.left_processes:
+        warnings.append(ActivityWarning("processes-killed", "processes that it left running were killed"))
+    return warnings
 
 
 def _is_plain(folder: Path, path: bytes) -> bool:

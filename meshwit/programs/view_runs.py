@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from meshwit.file_view.traced_files import TracedFiles
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.bench.capabilities import find_arch
@@ -76,7 +78,7 @@ class _KeptView:
             try:
                 link = self.connect(host.view_access) if host.view_access else None
                 job = self._open_job(program, home, link)
-                view = self._mount(job, link, host.scratch)
+                view = self._mount(job, link, host.scratch, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
                     self._source.link, self._source.may_give_back = link, not request.is_final
                 view.begin(job.caller.folder, (request.job, request.snapshot))
@@ -104,13 +106,20 @@ class _KeptView:
             self._job = _Job(key, caller, shape)
         return self._job
 
-    def _mount(self, job: _Job, link: PeerLink | None, scratch: Path) -> MountedView:
-        if self._view is not None and self._view.shape == job.shape and self._view.is_served:
+    def _mount(self, job: _Job, link: PeerLink | None, scratch: Path, *, trace: bytes) -> MountedView:
+        is_fit = not trace
+        if isinstance(self._source, TracedFiles):
+            self._source.is_tracing = self._source.trace == trace
+            is_fit |= self._source.is_tracing
+        if self._view is not None and self._view.shape == job.shape and self._view.is_served and is_fit:
             return self._view
         self._discard()
         if time.monotonic() - self._failure[1] < RETRY_S:
             raise NoViewError(self._failure[0])
-        self._source = RemoteFiles(job.shape.device, link) if link and job.shape.device != _HOME else CallerFiles()
+        if link and job.shape.device != _HOME:
+            self._source = RemoteFiles(job.shape.device, link)
+        else:
+            self._source = TracedFiles(trace) if trace else CallerFiles()
         try:
             self._view = MountedView(LauncherLink.start(), job.shape, self._source, scratch, job.caller.folder)
         except OSError as reason:

@@ -76,6 +76,11 @@ def _folder_key(folder: Path) -> str:
     return hashlib.sha256(os.fsencode(os.path.realpath(folder))).hexdigest()[:16]
 
 
+def journal_path(folder: Path, job: str) -> Path:
+    """The folder with the journal of a job's changes to a folder."""
+    return undo_folder() / f"{re.sub(r'[^A-Za-z0-9-]', '_', job)[:64]}.{_folder_key(folder)}"
+
+
 def lock_path(folder: Path, purpose: str = "changes") -> Path:
     """The lock file for a folder."""
     return undo_folder() / "locks" / f"{_folder_key(folder)}.{purpose}"
@@ -133,10 +138,9 @@ class FolderJournal:
     @classmethod
     def create(cls, folder: Path, job: str, title: str) -> FolderJournal:
         """The journal for a job's changes to a folder, which several processes may share."""
-        name = f"{re.sub(r'[^A-Za-z0-9-]', '_', job)[:64]}.{_folder_key(folder)}"
         undo_folder().mkdir(0o700, parents=True, exist_ok=True)
-        (path := undo_folder() / name).mkdir(exist_ok=True)
-        kept = path / "kept" if _is_same_disk(path, folder) else folder / KEPT_FOLDER / name
+        (path := journal_path(folder, job)).mkdir(exist_ok=True)
+        kept = path / "kept" if _is_same_disk(path, folder) else folder / KEPT_FOLDER / path.name
         header = JournalHeader(job, title, os.fsencode(folder), os.fsencode(kept))
         if not (path / "job").exists():
             with whole_file(path / "job") as file:

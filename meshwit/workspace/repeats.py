@@ -63,6 +63,7 @@ class RunCourse(NamedTuple):
         may_view: it may run in a file view.
         was_in_view: its discarded attempt was, so any change can conflict with its next one.
         is_recalled: it has moved to the caller's device only because that was idle.
+        has_company: although its place is `ALONE`, other runs have gone on.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -75,6 +76,7 @@ class RunCourse(NamedTuple):
     may_view: bool = True
     is_recalled: bool = False
     was_in_view: bool = False
+    has_company: bool = False
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -90,6 +92,7 @@ class RepeatPolicy:
     Attributes:
         has_home: the caller's device can run the job.
         requires_view: no run may use a copy.
+        distrusts_failures: they do not count, although that device is away.
         counts: the repeats by reason.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
@@ -97,7 +100,7 @@ class RepeatPolicy:
 
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
         self.has_home, self.allows_repeats = True, allows_repeats
-        self.requires_view = False
+        self.requires_view = self.distrusts_failures = False
         self.counts: Counter[DiscardReason] = Counter()
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE
@@ -116,7 +119,7 @@ class RepeatPolicy:
 
     def must_check(self, failure: Hashable) -> bool:
         """Whether a failure in a partial copy must be repeated, because the caller's device has not had it yet."""
-        return self.has_home and self.allows_repeats and failure not in self._confirmed
+        return (self.has_home or self.distrusts_failures) and self.allows_repeats and failure not in self._confirmed
 
     def plan_repeat(self, course: RunCourse, discard: Discard, attempt: Attempt, device: str) -> RunCourse | None:
         """The course after a discarded attempt; None if the run fails instead."""
@@ -158,7 +161,7 @@ class RepeatPolicy:
         if reason is DiscardReason.CONFLICT:
             is_harmless = all(self.file_uses.get(path) in (FileUse.APPEND, FileUse.CREATE) for path in discard.paths)
             if course.place is RunPlace.ALONE:
-                return RunPlace.IN_PLACE
+                return RunPlace.ALONE if course.has_company else RunPlace.IN_PLACE
             return course.place if is_harmless and may_stay else RunPlace.ALONE
         if reason is DiscardReason.SERVING and attempt.is_home and may_stay:  # in a new view
             return course.place

@@ -92,6 +92,7 @@ class FolderSnapshot:
     Args:
         store: None to describe files without reading them.
         earlier: the previous snapshot, whose blobs are reused.
+        unsent: the entries for the placeholders of a stand-in.
 
     Attributes:
         survey: what every run sees.
@@ -106,7 +107,9 @@ class FolderSnapshot:
         with_small_files: bool = True,
         audience: Audience = Audience.OTHERS,
         earlier: FolderSnapshot | None = None,
+        unsent: Entries | None = None,
     ) -> None:
+        self._unsent = unsent or {}
         self._folder, self._store, self._audience = folder, store, audience
         self._listing = FolderListing(folder, audience)
         self._lock = threading.RLock()
@@ -117,6 +120,9 @@ class FolderSnapshot:
         self._has_survey = with_small_files
         self.survey = self._listing.survey() if with_small_files else FolderSurvey()
         self.unlisted = self.survey.unlisted
+        unlisted = (os.fsdecode(path) for path, entry in self._unsent.items() if not entry.is_file)
+        visible = (path for path in unlisted if path in self.survey.sent and "/." not in f"/{path}")
+        self.survey.partial |= {posixpath.dirname(path) or "." for path in visible}
         entries, packer = self._stand_ins(self.survey), self._packer()
         if store is not None and not earlier:  # every batch checks every blob, so few are faster
             packer = ContentPacker(store, SMALL_FILE_BYTES, SMALL_TOTAL_BYTES)
@@ -125,7 +131,7 @@ class FolderSnapshot:
                 entry = self._entry(path, status, packer)
             except (OSError, NotPortableError):
                 entry = PathEntry(EntryKind.OMITTED)
-            is_partial = path in self.survey.partial
+            is_partial = path in self.survey.partial and entry.kind is not EntryKind.OMITTED
             entries[os.fsencode(path)] = msgspec.structs.replace(entry, is_partial=True) if is_partial else entry
         self._small = self._stored_layer(entries)
         self._require_whole(".", self.survey)
@@ -187,7 +193,7 @@ class FolderSnapshot:
         return guards | {os.fsencode(path): self._stand_in(path, status) for path, status in survey.described.items()}
 
     def _stand_in(self, path: str, status: os.stat_result) -> PathEntry:
-        if stat.S_ISLNK(status.st_mode) and self._audience >= Audience.HOME:
+        if (stat.S_ISLNK(status.st_mode) and self._audience >= Audience.HOME) or os.fsencode(path) in self._unsent:
             return self._entry(path, status, None)
         if not stat.S_ISREG(status.st_mode):
             return PathEntry(EntryKind.OMITTED)
@@ -306,6 +312,8 @@ class FolderSnapshot:
         return Layer(blobs, versions, contents)
 
     def _entry(self, path: str, status: os.stat_result, packer: ContentPacker | None) -> PathEntry:
+        if self._unsent and (omitted := self._unsent.get(os.fsencode(path))):
+            return omitted
         mode, version = status.st_mode & 0o777, (status.st_size, status.st_mtime_ns)
         if stat.S_ISDIR(status.st_mode):
             return PathEntry(EntryKind.FOLDER, mode=mode, modified_ns=status.st_mtime_ns)

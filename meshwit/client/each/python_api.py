@@ -12,7 +12,6 @@ from meshwit.bench.durations import parse_duration
 from meshwit.bench.resources import parse_resources
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import command_text, job_streams, portable
-from meshwit.client.each.halting import Halting
 from meshwit.client.each.inputs import InputSource, combine
 from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
@@ -21,6 +20,7 @@ from meshwit.client.each.study_inputs import grid_sources, row_source, table_sou
 from meshwit.file_view.support import resolve_local_paths
 from meshwit.model.job_options import JobOptions
 from meshwit.programs.caller_folder import CommandOptions
+from meshwit.programs.halting import Halting
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
 from meshwit.programs.templates import Template
 

@@ -29,6 +29,7 @@ from meshwit.model.records import Record
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.bulletin.replica import payload_of
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.job_folders import JobFolders
 from meshwit.peer.delivery.messages import (
     FOLDER,
     DeliveryReceipt,
@@ -96,6 +97,7 @@ class DeliveryService:
         self.private = PrivatePartStore(engine, profile)
         self.sending = InputSending(engine, self.private)
         self.feed = RecordFeed(engine)
+        self.folders = engine.replicated.folders = JobFolders(engine, self)
         self._engine, self._bulletin, self._home, self._profile = engine, bulletin, home, profile
         self._replication = engine.replicated.replication
         self._pending: dict[str, _PendingDelivery] = {}

@@ -84,6 +84,7 @@ class SendingView(msgspec.Struct, frozen=True):
         receiving: the bytes that these have so far.
         refused: why these cannot.
         is_over: the job has ended, so nothing needs to be sent.
+        awaits_software: the programs that its first runs use, if it has any, have yet to follow.
     """
 
     total_bytes: int = 0
@@ -91,6 +92,7 @@ class SendingView(msgspec.Struct, frozen=True):
     receiving: dict[str, int] = {}
     refused: dict[str, str] = {}
     is_over: bool = False
+    awaits_software: bool = False
 
 
 def delivery_folder(profile: Path, job: str) -> Path:

@@ -14,7 +14,9 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.messages import PagedRecord, RecordCursor, RecordPage, RecordQuery
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.protocol.replication import LogId, Term
+from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import (
+    Body,
     ChangesRecord,
     DecisionRecord,
     EndRecord,
@@ -70,7 +72,7 @@ class RecordFeed:
             holder, _ = (await self._list_copies(query.job, only_own=only_own))[0]
         page = await self._calls.call(holder, "records", query, RecordPage, PAGE_S)
         try:
-            blobs = [blob for record in page.records for blob in LogRecord(decode_body(record.body)).blobs]
+            blobs = [blob for record in page.records for blob in _list_results(decode_body(record.body))]
         except ValueError as reason:
             raise PeerError(str(reason)) from None
         if failure := await self._engine.services.blobs.fetch(list(dict.fromkeys(blobs)), [holder]):
@@ -152,3 +154,7 @@ class RecordFeed:
                 del self._lineages[next(iter(self._lineages))]
             self._lineages[job, head] = history.lineage()[:-1]
         return self._lineages[job, head]
+
+
+def _list_results(body: Body) -> list[BlobRef]:
+    return body.outputs if isinstance(body, ChangesRecord) else LogRecord(body).blobs

@@ -116,7 +116,7 @@ def _plan(
         runtime.codec,
         spec.id,
     )
-    if not is_submitter and has_files(program, spec.name):
+    if not (is_submitter or spec.has_folder) and has_files(program, spec.name):
         raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
     plan = plan_resume(
         lambda: Retracer(program, spec.name, codec.decode(spec.arguments.header, buffers)),

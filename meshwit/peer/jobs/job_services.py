@@ -139,7 +139,8 @@ class JobServices:
         return self._folders
 
     def _open_view_access(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess | None:
-        is_alone = leader == self.me and not self._device.linked_peers()
+        has_stand_in = any(job.folder_setup and job.submitter != self.me for job in self.leader_service.jobs)
+        is_alone = leader == self.me and not self._device.linked_peers() and not has_stand_in
         access: ViewAccess | None = None if is_alone else self._view_service().access_for(step, leader, tenant)
         return access
 

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -74,6 +74,15 @@ time."""
 _log = logging.getLogger(__name__)
 
 
+class SentFolders(Protocol):
+    """The folders that jobs have sent ahead; `delivery.job_folders` documents the methods."""
+
+    def open_new(self, running: RunningJob, spec: JobSpec) -> None: ...
+    async def open(self, running: RunningJob, spec: JobSpec, replay: Replay | None) -> str: ...
+    def record_changes(self, job: str) -> None: ...
+    def close(self, job: str) -> None: ...
+
+
 class ReplicatedJobs:
     """Leads replicated jobs. Create it on the running loop.
 
@@ -96,6 +105,7 @@ class ReplicatedJobs:
         replication: Callable[[TakeoverHandler], ReplicationService],
     ) -> None:
         self.replication = replication(self)
+        self.folders: SentFolders | None = None
         self.on_lead: list[Callable[[RunningJob, JobSpec], None]] = []
         self.on_new_term: list[Callable[[str, Term], None]] = []
         self._me = device.me
@@ -159,7 +169,8 @@ class ReplicatedJobs:
         """The specification of a new job, and the buffers of its arguments. Raises CodecError."""
         content, buffers = content_of(self._codec, list(arguments))
         names = names_used(program, job)
-        file_tasks = all(each.takes_files for each in self._leader_service.workers.values())
+        is_each = safety.delivery is not None and safety.delivery.kind == JobKind.EACH
+        file_tasks = is_each or all(each.takes_files for each in self._leader_service.workers.values())
         used = [each for name in names if (each := program.offer.activities.get(name))]
         has_new_records = any(map(reads_table, used)) or (
             any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(program, job))
@@ -229,8 +240,36 @@ class ReplicatedJobs:
             led = self._jobs.get(job)
             if not self.replication.is_over(job) and (led is None or led.epoch > 1 or led.leader.paused):
                 running.tell(events.EarlierRunFound(job, at=0.0))
+        if self.folders is not None and spec.has_folder:
+            if spec.plan:
+                self._spawn(self._run_scheduled(running, spec))
+                return running
+            self.folders.open_new(running, spec)
         self._leader_service.run(running)
         return running
+
+    async def _run_scheduled(self, running: RunningJob, spec: JobSpec) -> None:
+        obstacle = await self._open_folder(running, spec, None)
+        if self._jobs.get(running.id) is running:
+            self._update_workers(running)
+            self._run_unless(obstacle, running)
+
+    async def _open_folder(self, running: RunningJob, spec: JobSpec, replay: Replay | None) -> str:
+        return await self.folders.open(running, spec, replay) if self.folders and spec.has_folder else ""
+
+    def _run_unless(self, obstacle: str, running: RunningJob, elapsed: float = 0.0) -> None:
+        if obstacle:
+            running.leader.begin_paused(self._loop.time())
+        self._leader_service.run(running, elapsed)
+        if obstacle:
+            self._leader_service.fail(running, obstacle)
+
+    def _select_usable(self, job: str, replay: Replay) -> Replay:
+        """Outside the view, only the submitter's own results match the folder that a job has sent ahead."""
+        spec = self.replication.stored_jobs.specs.get(job)
+        if spec is None or not spec.has_folder:
+            return replay
+        return replay.with_extras_of(self._me if spec.submitter == self._me else None)
 
     def _settings_of(self, spec: JobSpec) -> StepSettings:
         return with_job_needs(self._defaults(spec.time_limit_s, spec.memory_max_bytes), spec.needs)
@@ -313,7 +352,9 @@ class ReplicatedJobs:
                 files_at="" if spec.submitter == self._me else spec.submitter_name,
             )  # fmt: skip
             kept = self._resumer.take_kept(spec.id, taken.term)
-            effects = self._leader_service.apply(leader, recovered_values.restore, taken.replay, kept.data)
+            effects = self._leader_service.apply(
+                leader, recovered_values.restore, self._select_usable(spec.id, taken.replay), kept.data
+            )
         except (CannotLeadError, CodecError, StoreError) as reason:
             _log.error("the job %s cannot be resumed: %s", spec.id, reason)
             self.replication.give_up(spec.id)
@@ -336,6 +377,7 @@ class ReplicatedJobs:
         if fetching:
             await asyncio.wait(fetching, timeout=FETCH_S)
         assert isinstance(running.leader, ScriptLeader)
+        obstacle = await self._open_folder(running, taken.spec, taken.replay)
         if not is_planned:  # the plan of a resume has such warnings
             self._apply(running, recovered_values.add_warnings, await self._resumer.outdated(taken, program))
         error = await running.leader.startup_error() if isinstance(running.leader, LeaderProxy) else None
@@ -354,7 +396,7 @@ class ReplicatedJobs:
         running.leader.timeline.resume(taken.replay.timeline)
         if taken.replay.paused or taken.replay.cancelled:
             running.leader.begin_paused(self._loop.time())
-        self._leader_service.run(running, taken.elapsed + self._loop.time() - began)
+        self._run_unless(obstacle, running, taken.elapsed + self._loop.time() - began)
         if taken.replay.paused:
             self._leader_service.pause(running)
         at = running.leader.elapsed(self._loop.time())
@@ -376,7 +418,7 @@ class ReplicatedJobs:
         running = self._jobs.get(job)
         if running is not None and isinstance(running.leader, ScriptLeader):
             running.limits = replay.limits
-            if replay.extras:
+            if (replay := self._select_usable(job, replay)).extras:
                 self._apply(running, recovered_values.learn_records, replay)
             if replay.cancelled and running in self._leader_service.jobs:
                 self._leader_service.cancel(running)
@@ -417,6 +459,10 @@ class ReplicatedJobs:
         log = (message.epoch, PeerId(message.leader))
         if log == (running.epoch, self._me):
             return running.leader.given(message.path, peer)
+        spec = self.replication.stored_jobs.specs.get(running.id)
+        is_from_home = isinstance(message, KeptResults) and peer == log[1] == running.submitter == self._me
+        if spec is not None and spec.has_folder and not is_from_home:
+            return False  # they may have used the folder of another leader
         # Beyond the limit they depend on lost results, which may differ for this leader.
         return 0 <= message.since <= running.limits.get(log, -1)
 
@@ -440,6 +486,8 @@ class ReplicatedJobs:
     def step_down(self, job: str, term: Term, over: bool) -> None:
         """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
         running = self._jobs.pop(job, None)
+        if self.folders is not None:
+            self.folders.close(job)
         if running is not None:
             self._leader_service.step_down(running, over=over)
 
@@ -464,6 +512,8 @@ class ReplicatedJobs:
 
     def record(self, running: RunningJob, effect: RecordEffect, report: WorkerReport | None) -> None:
         """Record what became known, with the worker's report that brought it."""
+        if self.folders is not None:
+            self.folders.record_changes(running.id)
         self.replication.record(running.id, effect, report)
         if reason := self.replication.overflow(running.id):
             self._loop.call_soon(self._leader_service.fail, running, reason)
@@ -493,6 +543,9 @@ class ReplicatedJobs:
             account = msgspec.structs.replace(self._leader_service.account(leader), events=running.feed.log.lasting())
             end = EndRecord(leader.state, running.ended_at or self._wall(), leader.failure, account)
             _log.info("the job %s, %s, is %s", running.id, running.name, end.state.value)
+            if self.folders is not None:
+                self.folders.record_changes(running.id)
+                self.folders.close(running.id)
             self.replication.ended(running.id, end)
             self._loop.call_soon(self._on_end, running.id)  # after the messages to this peer's own worker
 

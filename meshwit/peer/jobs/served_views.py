@@ -16,6 +16,9 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from meshwit.file_view.sent_software import StandInFiles
+from meshwit.workspace.ahead.stand_in import find_stand_in
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.call_commits import CallCommits
@@ -54,29 +57,40 @@ from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
 
+def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str]) -> CallerProfile:
+    """The profile of a caller on this device."""
+    secret = variables.get(HOME_VARIABLE, "").partition(":")[0]
+    return CallerProfile(
+        device=me,
+        user=SYSTEM.owner_ids()[0],
+        group=SYSTEM.owner_ids()[1],
+        folder=folder,
+        shell=find_shell(variables.get("PATH")),
+        variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(variables).items()},
+        proof=secret and derive_view_proof(secret),
+        instruction_sets=list_instruction_sets(),
+    )
+
+
 class _ServedJob:
     """Blocking. Raises OSError and ValueError."""
 
     def __init__(self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path]) -> None:
         self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
-        self._files = ExportedFiles(self.folder, variables, [*own, *find_homes(), undo_folder()])
+        self.stand_in = find_stand_in(Path(os.fsdecode(self.folder)))
+        private = [*own, *find_homes(), undo_folder()]
+        self._files = StandInFiles(self.stand_in) if self.stand_in else ExportedFiles(self.folder, variables, private)
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
         self.commits: CallCommits | None = None
-        self.may_recall = variables.get(RECALL_VARIABLE) != "off"
+        self.may_recall = variables.get(RECALL_VARIABLE) != "off" and self.stand_in is None
 
     @cached_property
     def _caller(self) -> CallerProfile:
-        secret = self._variables.get(HOME_VARIABLE, "").partition(":")[0]
-        return CallerProfile(
-            device=self._me,
-            user=SYSTEM.owner_ids()[0],
-            group=SYSTEM.owner_ids()[1],
-            folder=self.folder,
-            shell=find_shell(self._variables.get("PATH")),
-            variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(self._variables).items()},
-            proof=secret and derive_view_proof(secret),
-            instruction_sets=list_instruction_sets(),
-        )
+        caller = describe_caller(self._me, self.folder, self._variables)
+        if self.stand_in is None:
+            return caller
+        sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
+        return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
     def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
         if isinstance(query, ReportReads):
@@ -88,6 +102,8 @@ class _ServedJob:
             answer = self._files.answer(query)
         else:
             raise ValueError(f"{type(query).__name__} is not for the leader")
+        if self.stand_in is not None:  # the advisor would look at the files of this device
+            return answer
         suggested = self._advisor.suggest_after(peer, query.file, answer.data) if isinstance(query, ReadBlocks) else []
         return msgspec.structs.replace(answer, suggested=suggested + self._advisor.suggest_shared(peer))
 
@@ -111,6 +127,8 @@ class ServedViews:
         try:
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request.item, job, served, query)
+            if isinstance(query, CheckPort) and served.stand_in is not None:
+                raise ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {query.port} of localhost")
             if isinstance(query, CheckPort):
                 return await self._check_port(request.step, query)
             answer = await asyncio.to_thread(served.answer, peer, query)
@@ -131,6 +149,8 @@ class ServedViews:
             is_local = job.ticket is None or (job.ticket.device == self._me and not job.ticket.guest)
             if job.calling is not None and job.calling.view is not None:
                 folder, variables = job.calling.view.folder, job.calling.environment
+            elif job.folder_setup is not None:
+                folder, variables = os.fsencode(job.folder_setup.folder), dict(job.folder_setup.variables)
             elif job.calling is None and job.roots and is_local:
                 folder, variables = os.fsencode(job.roots[0]), self._worker.programs.variables_of(job.id)
             else:

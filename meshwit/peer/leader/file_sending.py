@@ -7,27 +7,36 @@ A task's file is written when its first result arrives, so duplicate and lost at
 
 from __future__ import annotations
 
+import os
 import tempfile
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.files.ledger import CHANGES, FileAccess, unpack_uses
 from meshwit.files.overwrite_protection import RunStart
-from meshwit.files.received_files import SMALL_BYTES_MAX, SentFile
+from meshwit.files.received_files import SMALL_BYTES_MAX, SentFile, UnsentPathError
 from meshwit.lang.runtime.commands import StepPaths
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.peer.leader.steps.item_gate import ItemGate
+from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import read_small
 from meshwit.plugins.registry import Registry
+from meshwit.workspace.ahead.folder_setup import FolderSetup
 
 if TYPE_CHECKING:
-    from meshwit.plugins.programs import step_runs
+    from meshwit.plugins.programs import recorded_runs, step_runs
+    from meshwit.workspace.ahead import change_log
 else:
     step_runs = lazy_module("meshwit.plugins.programs.step_runs")
+    recorded_runs = lazy_module("meshwit.plugins.programs.recorded_runs")
+    change_log = lazy_module("meshwit.workspace.ahead.change_log")
 
 BATCH_BYTES_MAX: Final = 32 * 1024 * 1024
 """Further files of one batch become blobs, however small."""
@@ -40,21 +49,61 @@ class TaskFolder:
 
     Attributes:
         ledger: entries for the files that `write` has written.
+        is_stand_in: the job's submitter is away, and has sent the folder ahead.
     """
 
     def __init__(self, registry: Registry, blobs: BlobSource) -> None:
         self.ledger: list[str] = []
         self._registry, self._blobs = registry, blobs
         self._stored: dict[tuple[int, str], Blob] = {}
-        self._runs: dict[int, step_runs.StepRuns] = {}
+        self._runs: dict[int, tuple[StepRun, step_runs.StepRuns]] = {}
         self.open((), None, "")
 
-    def open(self, roots: Sequence[Path], start: tuple[str, int] | None, job: str) -> None:
-        """Set the job's folders, its `RunStart` and its id."""
+    def open(
+        self, roots: Sequence[Path], start: tuple[str, int] | None, job: str, setup: FolderSetup | None = None
+    ) -> None:
+        """Set the job's folders, its `RunStart` and its id; with a `setup`, its changes are logged."""
         place = self._blobs, roots, Path(tempfile.gettempdir())
         self._reading = Context(*place)
         self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.ledger.append)
-        self._writing.job = job
+        self._writing.job, self.is_stand_in = job, self._writing.stand_in is not None
+        self._setup, self._log = setup, None
+        self._changing: set[int] = set()
+        if setup is not None:
+            self._log = change_log.ChangeLog(setup.log, setup.folder, self._blobs, may_omit=not self.is_stand_in)
+
+    def open_step(self, step: StepRun) -> None:
+        """Prepare for a step of a job whose changes are logged."""
+        if self._setup is None or self._log is None:
+            return
+        if step.paths is None or not step.settings.runs_programs or not step.items:
+            self._changing.update([step.number] if step.settings.changes_files else ())
+            return
+        kind = recorded_runs.InputRuns if step.activity == "Program.RunInput" else recorded_runs.RecordedRuns
+        described = recorded_runs.RecordedStep(step.path, step.total, partial(_list_arguments, step))
+        with self._log.locked():
+            runs = kind(self._writing, described, self._setup, self._log)
+        self._add_runs(step, runs)
+        step.gate, step.parks_failures = ItemGate(step.scheduler, runs, step.settled), self.is_stand_in
+
+    def log_changes(self, step: int, batch: bytes) -> None:
+        """Log the present state of the files that tasks have changed, by their ledger entries. Raises OSError."""
+        if self._log is not None and step in self._changing:
+            uses = list(unpack_uses([batch], effect=True))
+            changed = (path for access, path in uses if access in CHANGES or access is FileAccess.SET_ASIDE)
+            self._log.capture(map(os.fsencode, changed), is_incomplete=(FileAccess.UNKNOWN, ".") in uses)
+
+    def find_unsent(self, step: StepRun, number: int) -> str:
+        """Why an item cannot count although its task may have ignored that; empty if it has had its files."""
+        assert step.paths is not None
+        for path in step.paths.read_by(step.items[number] if step.settings.grouping else [step.items[number]]):
+            try:
+                self._reading.resolve(path)
+            except UnsentPathError as reason:
+                return str(reason)
+            except (OSError, ValueError):
+                continue
+        return ""
 
     def item_bytes(self, paths: StepPaths, items: Sequence[Any]) -> float:
         """Estimate the size of one item's files from a sample; files that the items share do not count."""
@@ -86,7 +135,7 @@ class TaskFolder:
             if len(self._stored) >= _REMEMBERED_MAX:
                 self._stored.clear()
             return self._stored.setdefault((step, path), self._blobs.put_file(content))
-        except (OSError, ValueError) as reason:
+        except (OSError, ValueError, UnsentPathError) as reason:
             return type(reason).__name__, str(reason)
 
     def write(self, paths: StepPaths, item: Any, arguments: list[Any]) -> None:
@@ -99,21 +148,30 @@ class TaskFolder:
         arguments.insert(code.context_at, self._writing)
         code.function(*arguments)
 
-    def runs_of(self, step: int, paths: StepPaths, *, has_home: bool) -> step_runs.StepRuns:
-        """The programs of a step; `has_home` if this device is among its workers."""
-        if step not in self._runs:
-            self._runs = {other: runs for other, runs in self._runs.items() if runs.is_busy}
-            self._runs[step] = step_runs.StepRuns(self._writing, paths.program_arguments)
-        self._runs[step].has_home = has_home
-        return self._runs[step]
+    def runs_of(self, step: StepRun) -> step_runs.StepRuns:
+        """The programs of a step."""
+        if step.number not in self._runs:
+            self._add_runs(step, step_runs.StepRuns(self._writing, partial(_list_arguments, step)))
+        _, runs = self._runs[step.number]
+        runs.has_home = step.judge in step.workers
+        return runs
 
-    def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> str:
+    def _add_runs(self, step: StepRun, runs: step_runs.StepRuns) -> None:
+        self._runs = {number: known for number, known in self._runs.items() if not known[0].ended}
+        self._runs[step.number] = step, runs
+
+    def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> step_runs.RunVerdict:
         """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""
-        return self._runs[step].finish(number, peer, reply)
+        return self._runs[step][1].finish(number, peer, reply)
 
     def take_unfit(self, step: int) -> list[tuple[PeerId, str]]:
         """See `StepRuns.take_unfit`."""
-        return self._runs[step].take_unfit() if step in self._runs else []
+        return self._runs[step][1].take_unfit() if step in self._runs else []
+
+
+def _list_arguments(step: StepRun, number: int) -> list[Any]:
+    assert step.paths is not None
+    return step.paths.program_arguments(step.items[number])
 
 
 def _sample(items: Sequence[Any]) -> Sequence[Any]:

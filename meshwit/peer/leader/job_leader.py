@@ -123,6 +123,8 @@ class JobLeader(Leader):
             peer, self._dispatcher, self._answers, self.journal_effects, self._reporter, numbers, defaults,
             estimates or ItemEstimates(),
         )  # fmt: skip
+        if folder is not None:
+            self._steps.on_open = folder.open_step
         self._made = PendingCommands(self._steps.slots_of, self._recovered)
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = False
@@ -208,6 +210,10 @@ class JobLeader(Leader):
         """A running step whose tasks use the job's folder, if the peer was given items of it."""
         step = self._given(number, peer)
         return step if step is not None and step.paths is not None else None
+
+    def is_own_worker(self, peer: PeerId) -> bool:
+        """Whether a peer is this one, whose tasks use the job's folder directly."""
+        return peer in self._dispatcher.workers and self._dispatcher.workers[peer].home
 
     def take_notes(self, peer: PeerId, report: TaskResults, now: float) -> list[Effect]:
         """Handle the warnings and ledger entries in a worker's report; call before `results`."""
@@ -322,12 +328,7 @@ class JobLeader(Leader):
         self._verify(now)
         for ended in self._steps.take_ended(now):
             self._answer_step(ended)
-        effects, steps = self._go_on(now), self._dispatcher.steps.values()
-        if not (steps and all(step.is_stuck for step in steps) and self._runs) or self._interpreter.ready:
-            return effects
-        self.failure = waits_for_submitter(list(steps), self._files_at)
-        self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=self.failure))
-        return effects + self._take_effects()
+        return self._go_on(now)
 
     def _go_on(self, now: float) -> list[Effect]:
         """Run the script until it is fully blocked, then start its commands."""
@@ -352,6 +353,10 @@ class JobLeader(Leader):
                 self._begin(command, now)
             if script.has_yielded:
                 break
+        steps = self._dispatcher.steps.values()
+        if steps and all(step.is_stuck for step in steps) and self._runs and not script.ready:
+            self.failure = waits_for_submitter(list(steps), self._files_at)
+            self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=self.failure))
         return self._take_effects()
 
     @property
@@ -394,7 +399,8 @@ class JobLeader(Leader):
         uncertain = uncertain_commands(commands, self.journal, self._dispatcher, self._defaults)
         self.questions = [question for _, question in uncertain]
         failure = may_have_run(uncertain, self._id, self.names) if uncertain else None
-        failure = failure or files_elsewhere(commands, self._files_at, self._id)
+        has_stand_in = self.folder is not None and self.folder.is_stand_in
+        failure = failure or files_elsewhere(commands, self._files_at, self._id, has_stand_in=has_stand_in)
         if failure is not None and (uncertain or not self._dispatcher.paused):
             self.failure = failure
             self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))

@@ -19,6 +19,7 @@ from meshwit.peer.leader.progress.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.workspace.ahead.folder_setup import FolderSetup
 
 OnOutcomes = Callable[[list[tuple[int, Any | TaskFault]]], None]
 Perform = Callable[["RunningJob", list[Effect]], object]
@@ -71,6 +72,7 @@ class RunningJob:
         activities: if it borrows, those of its steps so far; None before the first.
         failed_before: commands that failed before the job was resumed.
         waiting: `Leader.why_waiting` as of a few seconds ago.
+        folder_setup: if its folder was sent ahead.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
     """
@@ -103,6 +105,7 @@ class RunningJob:
         self.borrows = self.verifies_all = self.keeps_unchecked = False
         self.activities: set[str] | None = None
         self.waiting = ""
+        self.folder_setup: FolderSetup | None = None
         self.submitter: PeerId | None = None
         self.ticket: JobTicket | None = None
         self.failed_before: set[tuple[int, ...]] = set()

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
 from meshwit.files.ledger import FileAccess, pack_uses
-from meshwit.files.received_files import PREPARED_RUN
+from meshwit.files.received_files import NOT_SENT_AHEAD, PREPARED_RUN
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
@@ -40,17 +40,22 @@ from meshwit.peer.leader.effects import (
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
-from meshwit.peer.leader.steps.retries import DISCARDED
+from meshwit.peer.leader.steps.retries import CONTESTED, DISCARDED, NEEDS_SUBMITTER, RUN_FAILED
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.tasks import NO_ITEMS, TaskResults
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
 from meshwit.peer.sched.effects import Assign
+from meshwit.workspace.ahead.folder_setup import FolderSetup
 
 if TYPE_CHECKING:
     from meshwit.peer.leader.verification import value_comparison
 else:
     value_comparison = lazy_module("meshwit.peer.leader.verification.value_comparison")
+
+
+_FAULT_KINDS: Final = {"REPEAT": DISCARDED, "ALONE": CONTESTED, "WAIT": NEEDS_SUBMITTER, "FAILED": RUN_FAILED}
+"""By the names of `RunEnd`, whose module most jobs need not import."""
 
 
 def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
@@ -73,11 +78,17 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
 
 
 def open_folder(
-    leader: JobLeader, _codec: Codec, _now: float, roots: Sequence[Path], start: tuple[str, int] | None, job: str
+    leader: JobLeader,
+    _codec: Codec,
+    _now: float,
+    roots: Sequence[Path],
+    start: tuple[str, int] | None,
+    job: str,
+    setup: FolderSetup | None,
 ) -> list[Effect]:
     """See `TaskFolder.open`."""
     if leader.folder is not None:
-        leader.folder.open(roots, start, job)
+        leader.folder.open(roots, start, job, setup)
     return []
 
 
@@ -91,14 +102,13 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
         groups, others = (items, step.items[0]) if step.settings.grouping else ([[each] for each in items], step.items)
         items = [[*pair] for pair in zip(items, folder.files_for(step.number, paths, groups, others), strict=True)]
     if step.settings.runs_programs:
-        runs = folder.runs_of(step.number, paths, has_home=step.judge in step.workers)
+        runs = folder.runs_of(step)
         peer = assign.peer
         prepare = partial(runs.prepare, is_home=peer == me, is_own=peer in step.builders, has_view=peer in step.viewers)
         items = [
-            (PREPARED_RUN, item, prepare(number, step.items[number], peer))
-            for number, item in zip(assign.numbers, items, strict=True)
+            (PREPARED_RUN, item, prepare(number, peer)) for number, item in zip(assign.numbers, items, strict=True)
         ]
-        if runs.lacks_local_path:
+        if runs.lacks_local_path or folder.is_stand_in:
             step.judge = PeerId("")
     return msgspec.structs.replace(assign, items=items)
 
@@ -120,8 +130,12 @@ def _write_files(
                 _, value, arguments = result
                 if not step.settings.runs_programs:
                     folder.write(step.paths, step.items[number], arguments)
-                elif cause := folder.finish_run(step.number, number, report.peer, *arguments):
-                    faults[number] = TaskFault(DISCARDED, f"it {cause}", span=step.paths.write_call.span)
+                else:
+                    end, cause = folder.finish_run(step.number, number, report.peer, *arguments)
+                    if kind := _FAULT_KINDS.get(end.name):
+                        message = f"it {cause}" if kind in (DISCARDED, CONTESTED) else cause
+                        output = value["stdout"] + value["stderr"] if kind == RUN_FAILED else ""
+                        faults[number] = TaskFault(kind, message, output=output, span=step.paths.write_call.span)
                 values[place] = value
             except Exception as reason:
                 message = exception_message(type_name(reason), str(reason))
@@ -134,7 +148,33 @@ def _write_files(
     )
     folder.ledger.clear()
     read = msgspec.structs.replace(read, values=values, faults=faults, unfit=True, size=size_of([values], sampled=True))
-    return leader.take_notes(report.peer, notes, now), read
+    return leader.take_notes(report.peer, notes, now), _log_changes(leader, notes, read)
+
+
+def _log_changes(leader: JobLeader, done: TaskResults, read: ReportedResults) -> ReportedResults:
+    """Items fail if the files that they have changed cannot be stored for delivery."""
+    try:
+        if done.files and leader.folder is not None:
+            leader.folder.log_changes(done.step, done.files)
+    except OSError as reason:
+        is_away = leader.folder is not None and leader.folder.is_stand_in
+        fault = TaskFault(NEEDS_SUBMITTER if is_away else "unencodable", f"could not record its files: {reason}")
+        return msgspec.structs.replace(read, faults=dict.fromkeys(read.numbers, fault), unfit=True)
+    return read
+
+
+def _park_unsent(leader: JobLeader, report: WorkerReport, read: ReportedResults) -> ReportedResults:
+    """Let the items wait that needed more than a stand-in has."""
+    if (folder := leader.folder) is None or not folder.is_stand_in:
+        return read
+    reasons = {number: fault.message for number, fault in read.faults.items() if NOT_SENT_AHEAD in fault.message}
+    if (step := leader.file_step(report.done.step, report.peer)) is not None:
+        valid = (number for number in read.numbers if number < step.total)
+        reasons |= {number: reason for number in valid if (reason := folder.find_unsent(step, number))}
+    parked = {
+        number: TaskFault(NEEDS_SUBMITTER, text[max(0, text.find("needs ")) :]) for number, text in reasons.items()
+    }
+    return msgspec.structs.replace(read, faults=read.faults | parked, unfit=True) if parked else read
 
 
 def encode_batch(codec: Codec, assign: Assign) -> EncodedValue | dict[int, str]:
@@ -187,8 +227,11 @@ def _accept(
     done = report.done
     effects = leader.take_notes(report.peer, done, now) if done.warnings or done.files else []
     if isinstance(leader, JobLeader):
-        written, read = _write_files(leader, report, read, now)
+        if leader.is_own_worker(report.peer):
+            read = _log_changes(leader, done, read)
+        written, read = _write_files(leader, report, _park_unsent(leader, report, read), now)
         effects += written
+        read = _park_unsent(leader, report, read) if read.faults else read
     if read.faults and is_outsider(report.peer) and (step := leader.borrowing_step(done.step, report.peer)):
         leader.verifier.recompute(step, read.faults)
         results = map(ItemResult, read.numbers, read.values, read.seconds)

@@ -143,7 +143,8 @@ class ScheduledJobs:
     async def describe_sending(self, job: str) -> SendingView:
         """Which other devices have the inputs of a job that was submitted here."""
         if not self.is_waiting(job):
-            return await self.deliveries.sending.describe_job(job)
+            view = await self.deliveries.sending.describe_job(job)
+            return msgspec.structs.replace(view, awaits_software=self.deliveries.folders.awaits_software(job))
         others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}
         return await self.deliveries.sending.describe(
             job,

@@ -42,12 +42,14 @@ class Leadership:
     Attributes:
         jobs: all known jobs, by id.
         liveness: reasons to give a silent leader more time.
+        has_folder: whether a job's folder was sent ahead, so that a leader that holds it may have done much of it.
     """
 
     def __init__(self, me: PeerId, may_hold: Callable[[str, PeerId], bool] = lambda *_: True) -> None:
         self.me = me
         self.jobs = JobTable()
         self.liveness = Liveness()
+        self.has_folder: Callable[[str], bool] = lambda _: False
         self._linked: set[PeerId] = set()
         self._effects = do.EffectQueue()
         self._logs = LogReplication(me, self.jobs, self._linked, self._effects, may_hold)
@@ -350,7 +352,8 @@ class Leadership:
             return
         elif notice.term > job.term:
             has_led = job.is_led_here or (job.is_over and job.term.leader == self.me)
-            if has_led and (notice.over is JobState.HELD or (notice.left and notice.over is None and job.is_led_here)):
+            is_unled = notice.over is JobState.HELD or (notice.left and notice.over is None and job.is_led_here)
+            if has_led and is_unled and (job.is_over or not self.has_folder(notice.job)):
                 self._supersede_term(notice, job, now)
                 return
             self._overruled(notice, job, now)

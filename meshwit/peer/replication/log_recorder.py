@@ -21,7 +21,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, DurableReports, RecordBuilder
-from meshwit.peer.replication.records import Body, JobSpec, LogRecord
+from meshwit.peer.replication.records import Body, ChangesRecord, JobSpec, LogRecord
 from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.store_thread import StoreThread
 
@@ -172,6 +172,12 @@ class LogRecorder:
             self.flush(job)
         elif log.timer is None:
             log.timer = self._loop.call_later(FLUSH_S, self.flush, job)
+
+    def record_changes(self, job: str, changes: ChangesRecord) -> None:
+        """See `RecordBuilder.add_changes`."""
+        if (log := self.logs.get(job)) is not None:
+            log.writer.add_changes(changes)
+            log.timer = log.timer or self._loop.call_later(FLUSH_S, self.flush, job)
 
     def confirm_empty_report(self, job: str, step: int, peer: PeerId, number: int) -> None:
         """Treat a report that brought nothing to record as durable, so that its worker can drop it."""

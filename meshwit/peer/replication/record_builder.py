@@ -31,6 +31,7 @@ from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.records import (
     AnswerRecord,
     Body,
+    ChangesRecord,
     Content,
     IntentRecord,
     LogRecord,
@@ -102,6 +103,17 @@ class RecordBuilder:
     def add(self, body: Body, buffers: Sequence[Buffer] = ()) -> None:
         """Add a complete record."""
         self._open.append(LogRecord(body, buffers))
+
+    def add_changes(self, changes: ChangesRecord) -> None:
+        """Add changes to the job's folder, before all results that are recorded later."""
+        first = self._open[0] if self._open else None
+        if isinstance(first, LogRecord) and isinstance(first.body, ChangesRecord):
+            first.body.sets.extend(changes.sets)
+            first.body.outputs.extend(changes.outputs)
+            first.body.inputs.extend(changes.inputs)
+        else:
+            self._chunks = {}
+            self.add(changes)
 
     def record(self, effect: RecordEffect, report: WorkerReport | None = None) -> None:
         """Record an effect of the leader; `report` is the worker's report that caused it."""
@@ -215,6 +227,8 @@ def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, l
 def record_size(record: LogRecord) -> int:
     """The bytes that a record takes, roughly."""
     size = 256 + sum(memoryview(each).nbytes for each in record.buffers)
+    if isinstance(record.body, ChangesRecord):
+        size += sum(map(len, record.body.sets))
     if isinstance(record.body, WithEvents):
         size += sum(map(len, record.body.events))
     if isinstance(record.body, AnswerRecord | ResultsRecord):

@@ -151,7 +151,8 @@ class ChangesRecord(msgspec.Struct, frozen=True, array_like=True, tag=10):
     """Encoded `ChangeSet`s of the job's folder. It precedes the results of the tasks that made them."""
 
     sets: list[bytes]
-    blobs: list[BlobRef] = []
+    outputs: list[BlobRef]
+    inputs: list[BlobRef]
 
 
 Body: TypeAlias = (
@@ -179,8 +180,10 @@ class LogRecord(msgspec.Struct, frozen=True):
     def blobs(self) -> list[BlobRef]:
         """Blobs that its values refer to."""
         match self.body:
-            case AnswerRecord(content=Content(blobs=blobs)) | ChangesRecord(blobs=blobs):
+            case AnswerRecord(content=Content(blobs=blobs)):
                 return blobs
+            case ChangesRecord(outputs=outputs, inputs=inputs):
+                return outputs + inputs
             case ResultsRecord(parts=parts):
                 return [blob for part in parts for blob in part.content.blobs]
         return []

@@ -37,7 +37,7 @@ from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
 from meshwit.peer.replication.record_builder import RecordBuilder
-from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, PauseRecord, StartRecord
+from meshwit.peer.replication.records import ChangesRecord, DecisionRecord, EndRecord, JobSpec, PauseRecord, StartRecord
 from meshwit.peer.replication.settings import SILENCE_S
 from meshwit.peer.replication.standby_service import StandbyService
 from meshwit.peer.replication.store.blob_pins import PinnableBlobs
@@ -94,6 +94,7 @@ class ReplicationService:
     ) -> None:
         self.me = me
         self.core = Leadership(me, self.may_hold)
+        self.core.has_folder = self._has_folder
         self.is_own: Callable[[PeerId], bool] = lambda _: False
         self.is_delivered: Callable[[JobSpec], bool] = lambda _: False
         self.admit: Callable[[JobSpec, Sequence[PeerId]], Awaitable[None]] | None = None
@@ -186,6 +187,10 @@ class ReplicationService:
         """Record what became known of a job, with the worker's report that brought it."""
         self._recorder.record(job, effect, report)
 
+    def record_changes(self, job: str, changes: ChangesRecord) -> None:
+        """Record changes to a job's folder."""
+        self._recorder.record_changes(job, changes)
+
     def secured(self, job: str) -> asyncio.Future[None]:
         """A future that resolves when a job's records so far are durable, or cannot be made durable."""
         return self._recorder.secured(job)
@@ -246,7 +251,7 @@ class ReplicationService:
         tracked = self.core.jobs.get(job)
         if tracked is not None and tracked.has_ended_elsewhere:
             raise LookupError("it has ended on another device, and its last records are not here: is this disk full?")
-        decided: list[DecisionRecord] = []
+        decided: list[DecisionRecord | ChangesRecord] = []
         basis: Versions | None = None
         reopens = tracked is not None and tracked.is_over
         if tracked is not None and reopens:
@@ -254,8 +259,8 @@ class ReplicationService:
                 raise LookupError("it has ended")
             reopening = await self.stored_jobs.reopening(job, await plan())
             basis = tracked.versions | reopening.basis
-            decided += reopening.decisions
-        elif spec.submitter == self.me and not to_end:
+            decided += (*reopening.changes, *reopening.decisions)
+        elif spec.submitter == self.me and not (to_end or spec.has_folder):
             basis = await self.stored_jobs.basis_for(job, self.me)
         if to_end:  # unread: its records may be of types that this device does not have
             self._perform(self.core.resume(job, 0.0, spec.standbys, self._loop.time(), to_end=True))
@@ -304,6 +309,9 @@ class ReplicationService:
         """Whether a peer may get the specification and the records of a job."""
         spec = self.stored_jobs.specs.get(job)
         return spec is None or not spec.is_private or peer == self.me or self.is_own(peer)
+
+    def _has_folder(self, job: str) -> bool:
+        return job in self.stored_jobs.specs and self.stored_jobs.specs[job].has_folder
 
     async def _admit(self, spec: JobSpec, holders: Sequence[PeerId]) -> None:
         if spec.delivery is not None and self.admit is not None:

@@ -252,6 +252,7 @@ class _Walk:
                 yield entry.path
 
     def _entries(self, folder: Path, part: str, *, is_last: bool = False) -> list[os.DirEntry[str]]:
+        self._context.require_sent(folder)
         try:
             with os.scandir(folder) as listing:
                 entries = list(listing)
@@ -263,6 +264,8 @@ class _Walk:
             raise ValueError(f"the pattern examines more than {LOOKED_AT_MAX:,} names: make it narrower")
         choices = _expand_braces(composed(part))
         found = [entry for entry in entries if _is_text(entry.name) and _matches(entry.name, choices)]
+        for link in filter(os.DirEntry.is_symlink, found) if self._context.stand_in else ():
+            self._context.require_sent(os.path.realpath(link.path))  # it would pass for a broken link
         if "[" in part and len(found) > 1 and any(entry.name == part for entry in found):
             self.in_two_ways.append(part)
         if is_last and len(found) < len(entries):

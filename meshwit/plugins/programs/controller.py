@@ -51,6 +51,11 @@ class Programs(Controller):
         call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local)
         return script_runs.run_call(call, context, _host(context))
 
+    @activity(local=True, effect=True, computes=True, runs_program=True, requires=RUNS_CODE)
+    def RunInput(self, context: Context, plan: Object, input: Object) -> Map:
+        """Runs the command of a detached or scheduled `meshwit each` for one input. Scripts use `Program.Run`."""
+        return script_runs.run_input(context, _host(context))
+
     @activity(runs_program=True, requires=RUNS_CODE)
     def Execute(self, context: Context, request: Object) -> Object:
         """Runs a request that `meshwit each` or `meshwit-cc` has prepared. Scripts use `Program.Run`."""

@@ -7,7 +7,7 @@ import itertools
 import os
 import uuid
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from meshwit.bench.capabilities import find_arch
 from meshwit.file_view.support import ViewTerms, is_wanted
@@ -23,12 +23,14 @@ from meshwit.programs.run_host import RunHost
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.studies import SEARCHED_BYTES, check_columns, compile_patterns, output_text, result_row
 from meshwit.programs.templates import Inputs, Template
-from meshwit.workspace.entries import EntryKind, content_size
+from meshwit.workspace.entries import EntryKind, content_size, read_end
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.journal import hold_lock, lock_path
 from meshwit.workspace.paths import shown
 from meshwit.workspace.repeats import RunCourse
 from meshwit.workspace.validation import Attempt, check_findings
+
+SHOWN_BYTES: Final = 1000
 
 
 class ScriptRun(NamedTuple):
@@ -87,6 +89,15 @@ def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]
     return call.named | result_row(reply, patterns, context.blobs) | outputs
 
 
+def run_input(context: Context, host: RunHost) -> dict[str, Any]:
+    """Run the request that the leader of a recorded `each` has prepared. Its log has the whole output."""
+    if context.run_request is None or isinstance(context.run_request, str):
+        raise ValueError(context.run_request or "only `meshwit each` can use it: scripts call Program.Run")
+    reply, context.run_reply = execute(context.run_request, host, log=False)
+    ends = {name: read_end(getattr(reply, name), context.blobs, SHOWN_BYTES) for name in ("stdout", "stderr")}
+    return result_row(reply, {}, context.blobs) | {name: shown(end) for name, end in ends.items()}
+
+
 def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
     """Calls in other processes may share files with this one, so a repeat keeps them from applying their changes."""
     folder = CallerFolder(context.resolve("."), context.blobs, os.environ, Audience.HOME)
@@ -124,6 +135,7 @@ def report_run(call: ScriptRun, prepared: PreparedRun, settled: SettledRun, cont
         context.warn(warning.code, warning.message, "Program.Run")
     if why := reply.observations is None and (prepared.why_in_place or reply.why_in_place):
         context.warn("ran-in-place", f"it ran in place on the job's device: it {why}", "Program.Run")
+        context.record(FileAccess.UNKNOWN, ".")
     for path, change in reply.changes.items():
         if change.kind is not EntryKind.FOLDER:
             access = {EntryKind.ABSENT: FileAccess.REMOVE, EntryKind.APPENDED: FileAccess.ADD}.get(

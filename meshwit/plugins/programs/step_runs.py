@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import enum
 import os
 import uuid
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from meshwit.bench.capabilities import find_arch
 from meshwit.file_view.support import ViewTerms, is_wanted
@@ -14,36 +15,50 @@ from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
 from meshwit.plugins.programs.script_runs import ScriptRun, report_run
-from meshwit.programs.caller_folder import CallerFolder, PreparedRun
+from meshwit.programs.caller_folder import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.messages import RunReply, unpack
-from meshwit.programs.settlement import Settlement
+from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.repeats import RunCourse, RunPlace
+
+
+class RunEnd(enum.Enum):
+    """What becomes of an item after a reply."""
+
+    DONE = enum.auto()
+    FAILED = enum.auto()
+    REPEAT = enum.auto()
+    ALONE = enum.auto()
+    """It is repeated while no other item runs."""
+    WAIT = enum.auto()
+    """For the submitter's device."""
+
+
+class RunVerdict(NamedTuple):
+    """`cause` completes "it ...", or is the error of a run that has failed."""
+
+    end: RunEnd
+    cause: str = ""
 
 
 class StepRuns:
     """The runs of one step.
 
     Args:
-        arguments_of: the arguments of an item's call.
+        arguments_of: the arguments of an item's call, by its number.
 
     Attributes:
         has_home: the leader's device is among the step's workers.
         lacks_local_path: that device lacks a path that a run has declared local, so its failures prove nothing.
     """
 
-    def __init__(self, context: Context, arguments_of: Callable[[Any], list[Any]]) -> None:
+    def __init__(self, context: Context, arguments_of: Callable[[int], list[Any]]) -> None:
         self.has_home, self.lacks_local_path = True, False
         self._context, self._arguments_of = context, arguments_of
-        self._attempts: dict[tuple[int, PeerId], tuple[ScriptRun, PreparedRun]] = {}
+        self._attempts: dict[tuple[int, PeerId], PreparedRun] = {}
         self._courses: dict[int, RunCourse] = {}
         self._others: dict[PeerId, str] = {}
         """The devices that still get runs, with the name in their replies."""
-
-    @property
-    def is_busy(self) -> bool:
-        """Whether a run is under way."""
-        return bool(self._attempts or self._courses)
 
     @cached_property
     def _folder(self) -> CallerFolder:
@@ -54,7 +69,7 @@ class StepRuns:
     def _settlement(self) -> Settlement:
         return Settlement(self._folder, self._context.job or self._folder.token, "Program.Run")
 
-    def prepare(self, number: int, item: Any, peer: PeerId, *, is_home: bool, is_own: bool, has_view: bool) -> object:
+    def prepare(self, number: int, peer: PeerId, *, is_home: bool, is_own: bool, has_view: bool) -> object:
         """The request for an item's program, or the message with which the item fails on that peer."""
         try:
             course = self._courses.get(number, self._settlement.policy.start)
@@ -63,29 +78,46 @@ class StepRuns:
                 if self.has_home and course.place > RunPlace.ANYWHERE:
                     return "the run needs the caller's device"
             self._folder.is_unrestricted = self.has_home
-            call = ScriptRun(*self._arguments_of(item))
-            self.lacks_local_path |= not all(os.path.exists(os.path.expanduser(path)) for path in call.local or ())
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
-            self._folder.view = ViewTerms(find_arch()) if has_view and is_wanted(os.environ) else None
-            prepared = call.prepare(self._folder, course, audience)
-            self._attempts[number, peer] = call, prepared
+            self._folder.view = self._choose_view() if has_view else None
+            prepared = self._attempts[number, peer] = self._prepare_run(number, course, audience)
             return "the run needs the caller's device" if is_outsider(peer) and prepared.in_place else prepared.packed
         except Exception as reason:
             return str(reason)
 
-    def finish(self, number: int, peer: PeerId, reply: object) -> str:
-        """Apply the changes of an item's program, or return why it must be repeated. Raises ValueError."""
-        call, prepared = self._attempts.pop((number, peer))
+    def _choose_view(self) -> ViewTerms | None:
+        return ViewTerms(find_arch()) if is_wanted(os.environ) else None
+
+    def _expand(self, number: int) -> tuple[str, list[str], CommandOptions, bytes]:
+        call = ScriptRun(*self._arguments_of(number))
+        return *call.expand(), call.input.encode()
+
+    def _prepare_run(self, number: int, course: RunCourse, audience: Audience) -> PreparedRun:
+        command, values, options, stdin = self._expand(number)
+        self.lacks_local_path |= not all(map(os.path.exists, options.local_paths))
+        return self._folder.prepare(
+            command, values, options, stdin, course=course, audience=audience, may_be_copied=False
+        )
+
+    def finish(self, number: int, peer: PeerId, reply: object) -> RunVerdict:
+        """Apply the changes of an item's program if its attempt counts. Raises ValueError."""
+        prepared = self._attempts.pop((number, peer))
         if peer in self._others and not self._others[peer]:
             self._others[peer] = unpack(reply, RunReply).device
         self._settlement.policy.has_home = self.has_home
-        outcome = self._settlement.settle(prepared, reply, uuid.uuid4().hex[:6], item=number)
+        return self._settle(number, prepared, reply)
+
+    def _settle(self, number: int, prepared: PreparedRun, packed: Any) -> RunVerdict:
+        outcome = self._settlement.settle(prepared, packed, uuid.uuid4().hex[:6], item=number)
         if isinstance(outcome, RunCourse):
             self._courses[number] = outcome
-            return outcome.cause
+            return RunVerdict(RunEnd.REPEAT, outcome.cause)
         self._courses.pop(number, None)
-        report_run(call, prepared, outcome, self._context)
-        return ""
+        self._report(number, prepared, outcome)
+        return RunVerdict(RunEnd.DONE)
+
+    def _report(self, number: int, prepared: PreparedRun, settled: SettledRun) -> None:
+        report_run(ScriptRun(*self._arguments_of(number)), prepared, settled, self._context)
 
     def take_unfit(self) -> list[tuple[PeerId, str]]:
         """The devices that should get no further runs of the step, each with the reason."""

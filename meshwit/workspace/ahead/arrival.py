@@ -30,7 +30,7 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
-from meshwit.workspace.paths import have_same_start, is_bytecode, parents, shown, status_of
+from meshwit.workspace.paths import have_same_start, is_bytecode, listed_spelling, parents, shown, status_of
 from meshwit.workspace.validation import Attempt, Discard
 
 _OTHER_VERSION: Final = PathEntry(EntryKind.FILE, size=-1)
@@ -57,7 +57,7 @@ class FolderArrival:
         self.state = FolderState(store)
         self._log, self._destination, self._store, self._fetch = log, destination, store, fetch
         self._may_reject = may_reject
-        self._withheld: set[bytes] = set()
+        self.withheld: set[bytes] = set()
         """The paths of rejected sets."""
 
     def add(self, change_set: ChangeSet) -> None:
@@ -68,7 +68,7 @@ class FolderArrival:
                     self._apply(change_set)
         self.state.add(change_set)
         if change_set.run and change_set.run.key in self._log.rejected:
-            self._withheld.update(change_set.changes)
+            self.withheld.update(change_set.changes)
 
     def _apply(self, change_set: ChangeSet) -> None:
         log, logged = self._log, LoggedSet(change_set, is_foreign=True)
@@ -77,7 +77,8 @@ class FolderArrival:
         changes = {path: change for path, change in change_set.changes.items() if change.kind is not EntryKind.OMITTED}
         replaced = (path for path, change in changes.items() if change.kind is not EntryKind.APPENDED)
         differing = {path for path in {*replaced, *change_set.updated} if not self._is_as_expected(path)}
-        forked = {path for path in differing if path in self._withheld or self._is_from_job(path)}
+        differing -= {path for path in differing if self._is_respelled(path, changes)}
+        forked = {path for path in differing if path in self.withheld or self._is_from_job(path)}
         if self._may_reject and not forked.isdisjoint(change_set.updated):
             log.append(replace(logged, is_rejected=True))
             return
@@ -107,6 +108,11 @@ class FolderArrival:
     def _join(self, state: PathState) -> PathEntry:
         _fetch_parts(state, self._fetch)
         return state.joined(self._store)
+
+    def _is_respelled(self, path: bytes, changes: Entries) -> bool:
+        """Whether this disk finds another changed file under a path, as after a rename that changes only case."""
+        exists = os.path.lexists(self._log.folder / os.fsdecode(path))
+        return exists and (listed := listed_spelling(self._log.folder, path)) != path and listed in changes
 
     def _is_from_job(self, path: bytes) -> bool:
         status = status_of(self._log.folder / os.fsdecode(path))
@@ -150,7 +156,7 @@ def _commit(
         is_kept = path in staying and now != ABSENT_ENTRY and changes[path].kind is not EntryKind.APPENDED
         seen[path] = _OTHER_VERSION if is_kept else now
     destination.begin_next_round()
-    attempt = Attempt(changes, seen, is_home=True, keeps_conflicts=True, append_only=changes)
+    attempt = Attempt(changes, seen, is_home=True, keeps_conflicts=_OTHER_VERSION in seen.values(), append_only=changes)
     if isinstance(outcome := destination.apply(attempt, destination.job[:6], record), Discard):
         raise ValueError(f"the job {outcome.detail}")
 

@@ -83,7 +83,8 @@ class ChangeLog:
     Attributes:
         runs: the latest try of each run, by its key.
         rejected: the runs that must be repeated, by their keys.
-        versions, notes: of all entries.
+        rejected_sets: the stamps of all sets that were rejected.
+        versions: of all entries.
     """
 
     def __init__(self, file: Path, folder: Path, store: BlobSource, *, may_omit: bool = False) -> None:
@@ -91,7 +92,7 @@ class ChangeLog:
         self.runs: dict[bytes, RecordedRun] = {}
         self.rejected: dict[bytes, RecordedRun] = {}
         self.versions: dict[bytes, tuple[int, int]] = {}
-        self.notes: list[str] = []
+        self.rejected_sets: set[bytes] = set()
         self._store, self._may_omit, self._reader = store, may_omit, LogReader(file)
         self._seen: set[object] = set()
         self._stored_bytes = 0
@@ -112,11 +113,11 @@ class ChangeLog:
         for logged in self._reader.read():
             self._seen.add(logged.change_set.stamp)
             self.versions |= logged.versions
-            self.notes += logged.notes
             if (run := logged.change_set.run) is None:
                 continue
             if logged.is_rejected:
                 self.rejected[run.key] = run
+                self.rejected_sets.add(logged.change_set.stamp)
             else:
                 self._seen.add(run.identity)
                 self.runs[run.key] = run

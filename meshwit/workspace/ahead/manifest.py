@@ -9,6 +9,7 @@ import contextlib
 import glob
 import os
 import posixpath
+import shutil
 import stat
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -113,6 +114,11 @@ def read_entry(file: Path, status: os.stat_result, packer: ContentPacker) -> Pat
     return describe_omitted(status)
 
 
+def find_room(blob_folder: Path, *, has_standby: bool) -> int:
+    """The bytes that a manifest may hold. Without a standby, they only serve `meshwit result --out`."""
+    return min(shutil.disk_usage(blob_folder).free // 3, NAMED_BYTES_MAX if has_standby else _INLINE_BYTES)
+
+
 def make_packer(store: BlobSource) -> ContentPacker:
     """For the contents of one manifest."""
     return ContentPacker(store, room=_INLINE_BYTES)
@@ -131,7 +137,7 @@ class ManifestSurvey:
 
     def __init__(self, earlier: FolderManifest, store: BlobSource, private: Iterable[Path], room: int) -> None:
         self.left_out: dict[bytes, int] = {}
-        self._earlier, self._store, self._room = earlier, store, min(room, NAMED_BYTES_MAX)
+        self._earlier, self._store, self._room = earlier, store, room
         self._folder = Path(os.fsdecode(earlier.folder))
         self._private = {Path(os.path.realpath(folder)) for folder in private}
         self._is_ignored = FolderListing(self._folder, Audience.OWNER).is_ignored

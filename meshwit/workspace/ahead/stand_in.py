@@ -12,12 +12,13 @@ import msgspec
 from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
+from meshwit.files.received_files import STAND_IN_ROOT
 from meshwit.workspace.ahead.change_sets import FolderState, PathState
 from meshwit.workspace.ahead.manifest import CallerTraits
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import below, parents
 
-_ROOT, _DESCRIPTION = "meshwit-stand-in", "stand-in.msgpack"
+_DESCRIPTION = "stand-in.msgpack"
 
 
 class StandIn(msgspec.Struct, frozen=True, dict=True):
@@ -61,14 +62,14 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
 def find_stand_in(folder: Path) -> StandIn | None:
     """The description of a job's folder, if it is a stand-in."""
     for above in folder.parents:
-        if above.name == _ROOT and (file := above.with_name(_DESCRIPTION)).is_file():
+        if above.name == STAND_IN_ROOT and (file := above.with_name(_DESCRIPTION)).is_file():
             return msgspec.msgpack.decode(file.read_bytes(), type=StandIn)
     return None
 
 
 def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software: bool) -> StandIn:
     """Write a state below a new folder. Raises OSError and ValueError, also for names that this disk cannot have."""
-    root, software = Path(os.path.realpath(place), _ROOT), state.software if with_software else None
+    root, software = Path(os.path.realpath(place), STAND_IN_ROOT), state.software if with_software else None
     caller_folder = state.manifest.folder if software else b"/folder"
     below(root, caller_folder[1:]).mkdir(parents=True)
     unsent: Entries = {}

@@ -67,7 +67,10 @@ def files_elsewhere(
             local = next((each for each in activities_of(command) if each.local), None)
             if has_stand_in:
                 is_prepared = isinstance(command, StepCommand) and command.paths is not None
-                local = next((each for each in activities_of(command) if each.runs_program and not is_prepared), None)
+                local = next(
+                    (each for each in activities_of(command) if each.local and each.runs_program and not is_prepared),
+                    None,
+                )
             if local is not None:
                 subject = "the command" if local.runs_program else f"`{local.name}`"
                 message = (

@@ -98,9 +98,11 @@ class JobSteps:
         eligible = self._dispatcher.eligible(step, activities)
         if not (eligible or step.ended or self._dispatcher.able_clusters(step, activities)):
             workers = self._dispatcher.workers.values()
-            return self._failed(
-                step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
-            )  # fmt: skip
+            if not step.parks_failures:
+                return self._failed(
+                    step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
+                )
+            step.park_rest()
         if not step.single:
             self._reporter.began(step, command.span, dict(planned_shares(eligible, step.activity)), now)
             self._report_given_up(step, now)
@@ -113,7 +115,7 @@ class JobSteps:
     def _pace(self, step: StepRun, now: float) -> None:
         if step.gate is None or step.ended:
             return
-        self._dispatcher.carry_out(step, step.gate.advance(step.slots, now), now)
+        self._dispatcher.carry_out(step, step.gate.advance(step.slots, now, has_parked=bool(step.parked)), now)
         if (halt := step.gate.pace.find_halt(step.scheduler.ledger.unsettled)) is None:
             return
         item, error = halt
@@ -217,6 +219,9 @@ class JobSteps:
 
     def _fail_if_hopeless(self, step: StepRun) -> StepAnswer | None:
         if step.ended or not (reason := self._dispatcher.why_hopeless(step)):
+            return None
+        if step.parks_failures:
+            step.park_rest()
             return None
         self.close(step, cancel=True)
         return self._failed(step, reason)

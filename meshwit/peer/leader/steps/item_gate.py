@@ -14,7 +14,9 @@ AHEAD_PER_SLOT: Final = 8
 
 
 class StepPace(Protocol):
-    """The rules of a step that runs programs."""
+    """The rules of a step that runs programs. If it `is_ordered`, no item may overtake one that waits."""
+
+    is_ordered: bool
 
     def limit(self, slots: int) -> int | None:
         """How many items may be under way; None for any number."""
@@ -37,9 +39,10 @@ class ItemGate:
         """Take an item that has been set aside, to run when no other does."""
         self._alone.append(item)
 
-    def advance(self, slots: int, now: float) -> list[Effect]:
+    def advance(self, slots: int, now: float, *, has_parked: bool) -> list[Effect]:
         """Give the scheduler the items whose turn it is."""
         scheduler, limit, effects = self._scheduler, self.pace.limit(slots), []
+        limit = 0 if has_parked and self.pace.is_ordered else limit
         if self._waiting is None:
             if limit is None and not self._alone:
                 return []

@@ -208,7 +208,13 @@ class StepRun:
     @property
     def is_stuck(self) -> bool:
         """True if all items that are left wait for the submitter."""
-        return bool(self.parked) and not self.scheduler.ledger.unsettled
+        return bool(self.parked) and (not self.scheduler.ledger.unsettled or self.done + len(self.parked) == self.total)
+
+    def park_rest(self) -> None:
+        """Let all further items wait for the submitter, since no device that is here can run them."""
+        if not self.is_stuck:
+            rest = (number for number in range(self.total) if not self.settled(number))
+            self.parked = dict.fromkeys(rest, "can run on no device that is online") | self.parked
 
     @property
     def has_members(self) -> bool:

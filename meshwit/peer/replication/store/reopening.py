@@ -12,23 +12,44 @@ from typing import NamedTuple
 from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.replication import Versions
 from meshwit.peer.protocol.tasks import span
-from meshwit.peer.replication.records import AnswerRecord, DecisionRecord, EndRecord, ResultsRecord, StepEndRecord
+from meshwit.peer.replication.records import (
+    AnswerRecord,
+    ChangesRecord,
+    DecisionRecord,
+    EndRecord,
+    ResultsRecord,
+    StepEndRecord,
+)
 from meshwit.peer.replication.store.job_store import JobStorage
 from meshwit.peer.replication.store.replay import records_of, retry_on_corruption
 
 
 class Reopening(NamedTuple):
-    """How to reopen a job: record counts for the logs that are cut short, and decisions about items to rerun."""
+    """How to reopen a job: record counts for the logs that are cut short, and decisions about items to rerun.
+
+    The `changes` beyond the cut are recorded again, since the job's folder keeps them.
+    """
 
     basis: Versions
     decisions: Sequence[DecisionRecord] = ()
+    changes: Sequence[ChangesRecord] = ()
 
 
 def find_reopening(store: JobStorage, job: str, plan: ResumePlan) -> Reopening:
     """Find the reopening point. Raises StoreError."""
     again = {path: [0] for path in plan.stale} | plan.begun | plan.skipped
     decisions = [DecisionRecord(path, span(items), True) for path, items in again.items()]
-    return Reopening(retry_on_corruption(job, lambda: _basis(store, job, plan)), decisions)
+    basis = retry_on_corruption(job, lambda: _basis(store, job, plan))
+    return Reopening(basis, decisions, retry_on_corruption(job, lambda: _list_cut_changes(store, job, basis)))
+
+
+def _list_cut_changes(store: JobStorage, job: str, basis: Versions) -> list[ChangesRecord]:
+    return [
+        record.body
+        for log, _, stop in store.history(job).view()
+        for record in records_of(store, job, log, basis.get(log, stop), stop)
+        if isinstance(record.body, ChangesRecord)
+    ]
 
 
 def _basis(store: JobStorage, job: str, plan: ResumePlan) -> Versions:

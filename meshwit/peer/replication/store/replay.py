@@ -79,6 +79,8 @@ class Replay(msgspec.Struct, frozen=True):
         events: news of their event logs.
         cancelled: a person has cancelled the job at one of its leaders, be it one whose records do not count.
         paused_at: leaders at which a person has paused it, unknown to those that led it on.
+        reopened_in, redone: see `FolderSetup`.
+        extras_by: the leader that wrote each of the `extras`.
     """
 
     job: str
@@ -93,6 +95,14 @@ class Replay(msgspec.Struct, frozen=True):
     events: Sequence[bytes] = ()
     cancelled: bool = False
     paused_at: frozenset[PeerId] = frozenset()
+    reopened_in: int = 0
+    redone: dict[int, int] = {}
+    extras_by: list[PeerId] = []
+
+    def with_extras_of(self, leader: PeerId | None) -> Replay:
+        """Without the other leaders' extras, whose changes to a folder are not where the job continues."""
+        kept = [record for record, writer in zip(self.extras, self.extras_by, strict=True) if writer == leader]
+        return msgspec.structs.replace(self, extras=kept, extras_by=[])
 
     def decode(self, codec: Codec) -> DecodedHistory:
         """Decode all values; the peer leaves this to a script process. Raises CodecError and RecordsTooLargeError."""
@@ -153,6 +163,7 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
     end: EndRecord | None = None
     elapsed = 0.0
     paused, reopened_in = False, 0
+    redone: dict[int, int] = {}
     timeline: list[bytes] = []
     events: list[bytes] = []
     for log, first, stop in history.view():
@@ -167,6 +178,8 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
                 case PauseRecord():
                     paused = record.body.paused
                     reopened_in = log[0] if record.body.reopens else reopened_in
+                case DecisionRecord(items=items, again=True):
+                    redone |= dict.fromkeys(items.numbers, log[0])
                 case EndRecord():
                     end = record.body
             if isinstance(record.body, WithEvents):
@@ -177,9 +190,22 @@ def _replay_once(store: JobStorage, job: str) -> Replay:
     ended = [log for log in history.ended_logs() if log[0] >= reopened_in]
     cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in ended)
     return Replay(
-        job, view, extras, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled,
-        history.paused_at(),
-    )  # fmt: skip
+        job=job,
+        view=view,
+        extras=extras,
+        elapsed=elapsed,
+        limits=history.limits(),
+        paused=paused,
+        whole=whole,
+        end=end,
+        timeline=timeline,
+        events=events,
+        cancelled=cancelled,
+        paused_at=history.paused_at(),
+        reopened_in=reopened_in,
+        redone=redone,
+        extras_by=[leader for (_, leader), _ in history.extras()],
+    )
 
 
 def _is_cancelled(store: JobStorage, job: str, log: LogId, count: int) -> bool:

@@ -1,0 +1,102 @@
+"""Writes the recorded changes of a job to its own folder, or the files that it has left to another one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from meshwit.client.delivery.kinds import deliver_home
+from meshwit.client.delivery.recorded_job import RecordedJob
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.model.delivery import JobKind
+from meshwit.model.display_text import count_text
+from meshwit.outcome import JobState
+from meshwit.peer.replication.records import ChangesRecord
+from meshwit.workspace.ahead import change_log
+from meshwit.workspace.ahead.arrival import FolderArrival, export_changes
+from meshwit.workspace.ahead.change_log import ChangeLog, LogReader
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, RecordedRun, decode_sets
+from meshwit.workspace.ahead.manifest import load_manifest
+from meshwit.workspace.destination import Destination
+from meshwit.workspace.entries import StoredContent
+from meshwit.workspace.paths import shown
+
+REPEATS_AT_ONCE: Final = 6000
+"""More items would not fit into one request."""
+
+
+def read_sets(job: RecordedJob) -> Iterator[ChangeSet]:
+    """The change sets of a job until it has ended; some may come twice. Raises PeerError and ValueError."""
+    for _, record in job.read_records(changes=True, on_wait=lambda: None):
+        if isinstance(record.body, ChangesRecord):
+            yield from decode_sets(record.body.sets)
+
+
+def deliver_folder(job: RecordedJob, out: Path | None, on_run: Callable[[RecordedRun], None] = lambda _: None) -> None:
+    """As `KindDelivery.deliver`, for a job with a manifest. `on_run` gets each last try that counts, at least once."""
+    try:
+        if out is None:
+            _apply(job, on_run)
+        else:
+            _export(job, out, on_run)
+    except ValueError as reason:
+        raise CommandError(f"the files cannot be written: {reason}", code=ExitCode.FAILED) from None
+
+
+def list_notes(job: RecordedJob) -> list[str]:
+    """The files that stayed as they were when the changes of other leaders arrived here."""
+    entries = LogReader(job.state_folder / change_log.FILE).read() if job.is_home else ()
+    return [note for logged in entries for note in logged.notes]
+
+
+def _apply(job: RecordedJob, on_run: Callable[[RecordedRun], None]) -> None:
+    assert job.terms.manifest is not None
+    follows = load_manifest(StoredContent(*job.terms.manifest), job.store).follows
+    if follows and any(view.undelivered for view in job.peer.jobs_like(follows)):
+        deliver_home(RecordedJob(job.peer, follows))
+    folder = Path(os.fsdecode(job.terms.folder))
+    log = ChangeLog(job.state_folder / change_log.FILE, folder, job.store)
+    destination = Destination(folder, job.store, job.id, _find_title(job))
+    arrival = FolderArrival(
+        log, destination, job.store, partial(_fetch, job), may_reject=job.terms.kind == JobKind.EACH
+    )
+    repeated: set[int] = set()
+    while True:
+        for change_set in read_sets(job):
+            arrival.add(change_set)
+            if (run := change_set.run) and not run.is_retried and change_set.stamp not in log.rejected_sets:
+                on_run(run)
+        items = sorted({run.item for run in log.rejected.values()} - repeated)[:REPEATS_AT_ONCE]
+        if not items or job.state is not JobState.COMPLETED:
+            return
+        repeated.update(items)
+        job.peer.resume_job(job.id, items=items)
+
+
+def _export(job: RecordedJob, out: Path, on_run: Callable[[RecordedRun], None]) -> None:
+    out.mkdir(parents=True, exist_ok=True)
+    state, out = FolderState(job.store), out.resolve()
+    for change_set in read_sets(job):
+        state.add(change_set)
+        if change_set.run and not change_set.run.is_retried:
+            on_run(change_set.run)
+    home = f"see {shown(job.terms.folder)} on the device that submitted it"
+    if state.is_incomplete:
+        raise CommandError("the job ran programs in place, so not all of its files are known", home, ExitCode.FAILED)
+    destination = Destination(out, job.store, job.id, _find_title(job))
+    if missing := export_changes(state, out, destination, job.store, partial(_fetch, job)):
+        files = f"{count_text(len(missing), 'file')}, such as {shown(missing[0])}"
+        message = f"written, except for what is outside the job's folder or was too large to record: {files}"
+        raise CommandError(message, home, ExitCode.FAILED)
+
+
+def _find_title(job: RecordedJob) -> str:
+    return next((view.label for view in job.peer.jobs_like(job.id)), "")
+
+
+def _fetch(job: RecordedJob, content: StoredContent) -> None:
+    if job.store.find(content.hash, content.size) is None:
+        job.peer.fetch(content.hash, content.size)

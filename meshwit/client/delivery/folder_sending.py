@@ -1,0 +1,124 @@
+"""Prepares the folder of a job that must be able to go on without this device."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.blob import size_text
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.delivery.sending import POLL_S, REPORT_EVERY_S, await_standby
+from meshwit.model.delivery import DeliveryTerms
+from meshwit.model.display_text import count_text, sanitize
+from meshwit.model.job_options import JobOptions
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.views import UNFINISHED, JobView
+from meshwit.peer.delivery.messages import DeliveryView, SendingView
+from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
+from meshwit.peer.system.home import find_homes
+from meshwit.programs.caller_folder import CallerFolder
+from meshwit.system import SYSTEM
+from meshwit.workspace.ahead.manifest import (
+    FolderManifest,
+    ManifestSurvey,
+    find_room,
+    list_blobs,
+    load_manifest,
+    store_manifest,
+)
+from meshwit.workspace.entries import StoredContent
+from meshwit.workspace.journal import undo_folder
+from meshwit.workspace.paths import shown
+
+SOFTWARE_S: Final = 20.0
+"""How long a command waits for the programs of the first runs to be sent. They follow in any case."""
+OWN_PROGRAMS: Final = "runs need their programs installed on another device, or else wait for this one"
+
+
+def has_own_standby(peer: ControlClient) -> bool:
+    """Whether another device of this owner is online, and could take a folder."""
+    others = (member for member in peer.peers() if member.own and not member.me and member.state == "alive")
+    return any(ANSWERS_CALLS in member.capabilities for member in others)
+
+
+def describe_folder(folder: Path, named: Iterable[str]) -> FolderManifest:
+    """A manifest without entries. `named` are patterns for the job's inputs."""
+    real = Path(os.path.realpath(folder))
+    traits = CallerFolder(real, BlobStore(user_folder()), os.environ).traits
+    return FolderManifest(os.fsencode(real.as_posix()), list(map(os.fsencode, dict.fromkeys(named))), traits=traits)
+
+
+def add_folder(
+    terms: DeliveryTerms, manifest: FolderManifest, options: JobOptions, peer: ControlClient, say: Callable[[str], None]
+) -> DeliveryTerms:
+    """Store the files of a manifest, and return the terms that send them. Raises OSError, ValueError and PeerError."""
+    store, reported_at = BlobStore(user_folder()), time.monotonic()
+    why_home = "it repeats, and each run must see the files of its day" if options.every else ""
+    if earlier := _find_predecessor(options.after, peer):
+        if _has_recorded_outputs(earlier, peer, store):
+            manifest = replace(manifest, follows=earlier.id)
+        else:
+            why_home = f"the files of {earlier.label} arrive only here"
+
+    def report(done: int, total: int) -> None:
+        nonlocal reported_at
+        if time.monotonic() - reported_at > REPORT_EVERY_S:
+            reported_at = time.monotonic()
+            say(f"reading the inputs: {size_text(done)} of {size_text(total)}")
+
+    if why_home:
+        say(sanitize(f"the job starts only while this device is on: {why_home}"))
+    else:
+        has_standby = has_own_standby(peer)
+        room = find_room(store.folder, has_standby=has_standby)
+        survey = ManifestSurvey(manifest, store, [*find_homes(), undo_folder(), SYSTEM.cache_folder()], room)
+        manifest = survey.take(report)
+        if has_standby and (left := survey.left_out):
+            files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}, such as {shown(min(left))}"
+            say(sanitize(f"only {size_text(room)} can be sent ahead; items wait for this device if they need {files}"))
+    content = store_manifest(manifest, store)
+    return replace(
+        terms,
+        folder=manifest.folder,
+        inputs=[*terms.inputs, *((blob.hash, blob.size) for blob in list_blobs(manifest.entries))],
+        is_private=True,
+        starts_at_home=bool(why_home),
+        manifest=(content.hash, content.size),
+    )
+
+
+def await_folder(
+    peer: ControlClient, job: str, say: Callable[[str], None], *, runs_programs: bool, is_scheduled: bool
+) -> None:
+    """As `await_standby`. It also waits for the programs of the first runs, and says what a standby lacks."""
+    deadline, is_traced, lacks = time.monotonic() + SOFTWARE_S, False, ""
+    while runs_programs and (view := peer.call(f"jobs/{job}/sending", SendingView)).awaits_software:
+        is_traced = True
+        if time.monotonic() > deadline or not (view.stored or view.receiving):
+            lacks = f"its programs follow once they have started here; until then, {OWN_PROGRAMS}"
+            break
+        time.sleep(POLL_S)
+    if await_standby(peer, job, say):
+        if is_scheduled:
+            say("if this device is off at the start, the job uses its files as they are now")
+        if runs_programs and (lacks or not is_traced):
+            say(lacks or f"without this device, {OWN_PROGRAMS}")
+
+
+def _find_predecessor(name: str, peer: ControlClient) -> JobView | None:
+    """The job for which `--after` waits, if it may still write files on this device."""
+    me = peer.mesh().me.id if name else ""
+    found = (job for job in (peer.jobs_like(name) if name else ()) if job.state in UNFINISHED or job.undelivered)
+    return next((job for job in found if job.submitter_id == me), None)
+
+
+def _has_recorded_outputs(job: JobView, peer: ControlClient, store: BlobStore) -> bool:
+    if job.program or not job.kind:
+        return False
+    manifest = peer.call(f"jobs/{job.id}/delivery", DeliveryView).terms.manifest
+    return manifest is not None and not load_manifest(StoredContent(*manifest), store).has_unknown_outputs

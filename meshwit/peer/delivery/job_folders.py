@@ -1,0 +1,285 @@
+"""Gives each leader of a job the folder that was sent ahead, and records what the job changes there. Shell.
+
+On the submitter's device that is the folder itself, once it has the changes of the other leaders. Elsewhere it is a
+stand-in. A standby that cannot make one holds the job at its next use of a file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from meshwit.file_view.support import FILE_VIEW
+from meshwit.lazy import lazy_module
+from meshwit.model.delivery import JobKind
+from meshwit.model.job_environment import CallerEnvironment
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.messages import RecordQuery
+from meshwit.peer.engine import JobEngine
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.replication.records import ChangesRecord, JobSpec, decode_body
+from meshwit.peer.replication.store.replay import Replay
+from meshwit.peer.system.home import find_homes
+from meshwit.system import SYSTEM
+from meshwit.workspace.ahead import change_log
+from meshwit.workspace.ahead.arrival import FolderArrival
+from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, SoftwareManifest, decode_sets
+from meshwit.workspace.ahead.folder_setup import FolderSetup
+from meshwit.workspace.ahead.manifest import (
+    FolderManifest,
+    ManifestSurvey,
+    find_room,
+    list_blobs,
+    load_manifest,
+    store_manifest,
+)
+from meshwit.workspace.ahead.stand_in import lay_out
+from meshwit.workspace.destination import Destination
+from meshwit.workspace.entries import StoredContent
+from meshwit.workspace.journal import hold_lock, journal_path, undo_folder
+from meshwit.workspace.paths import remove_tree
+
+if TYPE_CHECKING:
+    from meshwit.peer.delivery.delivery_service import DeliveryService
+
+_served_views = lazy_module("meshwit.peer.jobs.served_views")  # these two exist only on Linux
+_sent_software = lazy_module("meshwit.file_view.sent_software")
+
+TRACE_EVERY_S: Final = 0.7
+WAIT_S: Final = 0.5
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _OpenFolder:
+    """`unrecorded` are sets that the records lack, besides those that `reader` has yet to find."""
+
+    setup: FolderSetup
+    reader: LogReader
+    unrecorded: list[ChangeSet] = field(default_factory=list)
+    tracing: asyncio.Task[None] | None = None
+    has_sent_software: bool = False
+
+
+class JobFolders:
+    """For one peer; a `replicated_jobs.SentFolders`."""
+
+    def __init__(self, engine: JobEngine, deliveries: DeliveryService) -> None:
+        assert engine.replicated is not None
+        self._engine, self._deliveries, self._store = engine, deliveries, engine.blobs
+        self._replication = engine.replicated.replication
+        self._open: dict[str, _OpenFolder] = {}
+        self._has_views = engine.capabilities.get(FILE_VIEW) is True
+
+    def open_new(self, running: RunningJob, spec: JobSpec) -> None:
+        """Use the folder of a job that has just been submitted here."""
+        setup = self._describe(spec, running.epoch, None)
+        self._adopt(running, spec, _OpenFolder(setup, LogReader(setup.log), [ChangeSet(base=_manifest_of(spec))]))
+
+    async def open(self, running: RunningJob, spec: JobSpec, replay: Replay | None) -> str:
+        """Make the folder ready for a scheduled or continued job. Returns why the job cannot go on, if so."""
+        is_home = spec.submitter == self._engine.me
+        try:
+            setup = self._describe(spec, running.epoch, replay)
+            bodies = (record.body for record in (replay.view if replay else ()))
+            encoded = [data for body in bodies if isinstance(body, ChangesRecord) for data in body.sets]
+            if is_home:
+                while self._deliveries.is_pending(spec.after):
+                    await asyncio.sleep(WAIT_S)
+                opened = await asyncio.to_thread(self._open_home, spec, setup, encoded)
+            else:
+                first = [] if encoded else [await self._find_base(spec)]
+                opened = await asyncio.to_thread(self._open_stand_in, setup, encoded, first)
+        except (OSError, ValueError, PeerError) as reason:
+            _log.warning("the folder of the job %s is not available: %s", spec.id, reason)
+            return f"the job's folder cannot be brought up to date: {reason}" if is_home else ""
+        if (term := self._replication.term(spec.id)) and term.log == (running.epoch, self._engine.me):
+            self._adopt(running, spec, opened)
+        return ""
+
+    def record_changes(self, job: str) -> None:
+        """Add the new sets of a job that is led here to its records."""
+        if (opened := self._open.get(job)) is None:
+            return
+        sets, opened.unrecorded = opened.unrecorded, []
+        sets += (logged.change_set for logged in opened.reader.read() if not logged.is_foreign)
+        if sets:
+            outputs = [(blob.hash, blob.size) for change_set in sets for blob in change_set.outputs]
+            inputs = [(blob.hash, blob.size) for change_set in sets for blob in change_set.inputs]
+            self._replication.record_changes(
+                job, ChangesRecord(list(map(msgspec.msgpack.encode, sets)), outputs, inputs)
+            )
+
+    def close(self, job: str) -> None:
+        """This peer no longer leads a job."""
+        if (opened := self._open.pop(job, None)) is not None:
+            if opened.tracing is not None:
+                opened.tracing.cancel()
+            if (place := opened.setup.log.parent) != self._deliveries.folder_of(job):
+                for obsolete in (journal_path(opened.setup.folder, job), place):
+                    asyncio.get_running_loop().run_in_executor(None, remove_tree, obsolete)
+
+    def awaits_software(self, job: str) -> bool:
+        """Whether the programs of a job's first runs have yet to reach its standbys."""
+        opened = self._open.get(job)
+        return opened is not None and opened.tracing is not None and not opened.has_sent_software
+
+    def _describe(self, spec: JobSpec, epoch: int, replay: Replay | None) -> FolderSetup:
+        engine, place = self._engine, self._deliveries.folder_of(spec.id)
+        is_home = spec.submitter == engine.me
+        terms = self._deliveries.find_own_terms(spec.origin) if is_home else spec.delivery
+        if terms is None:
+            raise PeerError("this device no longer knows the job's folder")
+        environment = self._deliveries.find_environment(spec) or CallerEnvironment()
+        has_standby = spec.standbys and self._has_standby()
+        caller = CallingProgram("", environment=environment.variables)
+        return FolderSetup(
+            folder=Path(os.fsdecode(terms.folder)),
+            log=(place if is_home else place / f"term-{epoch}") / change_log.FILE,
+            title=spec.title or spec.name,
+            epoch=epoch,
+            variables=environment.variables,
+            shared_variables=caller.elsewhere(same_person=True).environment,
+            umask=environment.umask,
+            reopened_in=replay.reopened_in if replay else 0,
+            redone=replay.redone if replay else {},
+            trace=place / f"trace-{epoch}" if is_home and has_standby and self._has_views else None,
+        )
+
+    def _adopt(self, running: RunningJob, spec: JobSpec, opened: _OpenFolder) -> None:
+        self._open[spec.id] = opened
+        running.folder_setup, running.roots = opened.setup, (opened.setup.folder,)
+        base = next((change_set.base for change_set in reversed(opened.unrecorded) if change_set.base), None)
+        if opened.setup.trace is not None and base is not None:
+            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base))
+        self.record_changes(spec.id)
+
+    # --- the submitter -----------------------------------------------------------------------------------------------
+
+    def _open_home(self, spec: JobSpec, setup: FolderSetup, encoded: Sequence[bytes]) -> _OpenFolder:
+        store, log = self._store, ChangeLog(setup.log, setup.folder, self._store, may_omit=True)
+        destination = Destination(setup.folder, store, spec.id, setup.title)
+        is_each = spec.ticket.kind == JobKind.EACH
+        arrival = FolderArrival(log, destination, store, fetch=lambda _: None, may_reject=is_each)
+        for change_set in decode_sets(encoded):
+            arrival.add(change_set)
+        reader = LogReader(setup.log)
+        with log.locked():
+            own = [logged.change_set for logged in reader.read() if not logged.is_foreign]
+        lost = [change_set for change_set in own if not arrival.state.has(change_set)]
+        log.capture(path for change_set in lost if change_set.run is None for path in change_set.changes)
+        log.capture(path for path in arrival.withheld if not (setup.folder / os.fsdecode(path)).is_dir())
+        earlier = arrival.state.manifest if encoded else load_manifest(_manifest_of(spec), store)
+        manifest = ManifestSurvey(earlier, store, self._list_private(), self._find_room()).take()
+        runs = [change_set for change_set in lost if change_set.run is not None]
+        return _OpenFolder(setup, reader, [*runs, self._make_base(manifest)])
+
+    def _list_private(self) -> list[Path]:
+        return [*self._engine.device.private, *find_homes(), undo_folder(), SYSTEM.cache_folder()]
+
+    def _find_room(self) -> int:
+        return find_room(self._store.folder, has_standby=self._has_standby())
+
+    def _has_standby(self) -> bool:
+        return any(map(self._engine.mesh.is_own, self._engine.linked_peers()))
+
+    def _make_base(self, manifest: FolderManifest) -> ChangeSet:
+        return ChangeSet(base=store_manifest(manifest, self._store), inputs=list_blobs(manifest.entries))
+
+    async def _send_software(self, job: str, opened: _OpenFolder, base: StoredContent) -> None:
+        setup, size = opened.setup, 0
+        assert setup.trace is not None
+        while not setup.trace.exists():
+            await asyncio.sleep(TRACE_EVERY_S)
+        try:
+            survey = await asyncio.to_thread(self._begin_survey, setup, base)
+            while True:
+                if size < (size := setup.trace.stat().st_size):
+                    change_set = await asyncio.to_thread(self._take_software, survey, setup)
+                    self.record_changes(job)  # the changes that it may have seen come first
+                    opened.unrecorded.append(change_set)
+                    self.record_changes(job)
+                elif not opened.has_sent_software:
+                    await asyncio.shield(self._replication.secured(job))
+                    opened.has_sent_software = size == setup.trace.stat().st_size
+                await asyncio.sleep(TRACE_EVERY_S)
+        except (OSError, ValueError) as reason:
+            _log.warning("the programs of the job %s cannot be sent ahead: %s", job, reason)
+
+    def _begin_survey(self, setup: FolderSetup, base: StoredContent) -> Any:
+        manifest = load_manifest(base, self._store)
+        exported = _sent_software.ExportedFiles(manifest.folder, setup.variables, self._list_private())
+        return _sent_software.SoftwareSurvey(manifest, exported, self._store, self._find_room())
+
+    def _take_software(self, survey: Any, setup: FolderSetup) -> ChangeSet:
+        entries, read_only = survey.take(setup.trace)
+        profile = _served_views.describe_caller(self._engine.me, os.fsencode(setup.folder), setup.variables)
+        encoded = msgspec.msgpack.encode(msgspec.structs.replace(profile, variables={}))
+        software = SoftwareManifest(entries, read_only, str(self._engine.capabilities["arch"]), encoded)
+        with hold_lock(setup.log.with_suffix(".lock")):  # a run whose changes were read is in the log by then
+            return ChangeSet(software=store_manifest(software, self._store), inputs=list_blobs(entries))
+
+    # --- a standby ---------------------------------------------------------------------------------------------------
+
+    async def _find_base(self, spec: JobSpec) -> ChangeSet:
+        """The first set of a job that starts here: its manifest, with the outputs of the job that it follows."""
+        manifest = await asyncio.to_thread(load_manifest, _manifest_of(spec), self._store)
+        if not manifest.follows:
+            return ChangeSet(base=_manifest_of(spec))
+        state, query, deadline = (
+            FolderState(self._store),
+            RecordQuery(manifest.follows, changes=True),
+            time.monotonic() + 60,
+        )
+        while True:
+            page = await self._deliveries.feed.read(query, only_own=True)
+            bodies = (decode_body(record.body) for record in page.records)
+            for change_set in decode_sets(
+                data for body in bodies if isinstance(body, ChangesRecord) for data in body.sets
+            ):
+                await asyncio.to_thread(state.add, change_set)
+            if page.state is not None or (not page.has_more and time.monotonic() > deadline):
+                break
+            query = msgspec.structs.replace(query, cursor=page.cursor)
+            await asyncio.sleep(0 if page.has_more else WAIT_S)
+        if page.state is None or state.is_incomplete:
+            raise ValueError("the outputs of the job before it are not all recorded")
+        parts = (part for path in (*state.changed, *state.manifest.inherited) for part in state.find(path).parts)
+        blobs = [(part.hash, part.size) for part in parts if isinstance(part, StoredContent)]
+        if failure := await self._engine.services.blobs.fetch(blobs, self._engine.linked_peers()):
+            raise PeerError(failure)
+        return await asyncio.to_thread(lambda: self._make_base(state.overlay(manifest)))
+
+    def _open_stand_in(self, setup: FolderSetup, encoded: Sequence[bytes], first: list[ChangeSet]) -> _OpenFolder:
+        place, state = setup.log.parent, FolderState(self._store)
+        for earlier in place.parent.glob("term-*"):
+            remove_tree(earlier)
+        place.mkdir(parents=True)
+        log = ChangeLog(setup.log, place, self._store)
+        for change_set in (*first, *decode_sets(encoded)):
+            if change_set.run is not None and not state.has(change_set):
+                log.append(LoggedSet(ChangeSet(run=change_set.run), is_foreign=True))
+            state.add(change_set)
+        if state.is_stale:
+            raise ValueError("a program has worked in the submitter's folder itself")
+        stand_in = lay_out(state, place, self._store, with_software=self._has_views)
+        reader = LogReader(setup.log)
+        with contextlib.suppress(FileNotFoundError):
+            reader.offset = setup.log.stat().st_size
+        return _OpenFolder(setup._replace(folder=stand_in.folder), reader, first)
+
+
+def _manifest_of(spec: JobSpec) -> StoredContent:
+    assert spec.delivery is not None and spec.delivery.manifest is not None
+    return StoredContent(*spec.delivery.manifest)
