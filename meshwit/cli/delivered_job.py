@@ -20,6 +20,7 @@ from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.results import RETURNED
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView
 
 
@@ -37,6 +38,20 @@ def follow_delivered(
         raise CommandError(f"{view.label} is held: {outcome.error and outcome.error.message}", code=ExitCode.FAILED)
     job = write_results(client, view, options.given_out, fetches=fetches, quiet=options.quiet)
     return find_delivery(job.terms.kind).report(job, as_json=options.as_json)
+
+
+def write_folder(client: ControlClient, view: JobView, options: ResultOptions) -> None:
+    """For a script that has ended: make sure that its folder has its changes, or write them to `--out`."""
+    me = client.mesh().me
+    is_own = view.submitter_id in {me.id, *(member.id for member in client.peers() if member.own)}
+    is_wanted = view.submitter_id == me.id or options.given_out is not None
+    try:
+        has_folder = is_own and is_wanted and RecordedJob(client, view.id).terms.manifest is not None
+    except PeerError:  # its results have expired, which the report says
+        return
+    if has_folder:
+        job = write_results(client, view, options.given_out, fetches=False, quiet=options.quiet)
+        find_delivery(job.terms.kind).report(job, as_json=options.as_json)
 
 
 def write_results(client: ControlClient, view: JobView, out: Path | None, *, fetches: bool, quiet: bool) -> RecordedJob:

@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.cli.delivered_job import follow_delivered
+from meshwit.cli.delivered_job import follow_delivered, write_folder
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
@@ -103,6 +103,8 @@ def _followed(
             return _left(view, options)
         for line in () if options.quiet else watching.notes_before(view.elapsed_s, view.id):
             print(line, file=sys.stderr)
+        if view.kind == JobKind.SCRIPT and not view.program and outcome.state is not JobState.HELD:
+            write_folder(client, view, options)
         job = script.job or _unread(view.name, outcome)
         results = collect(outcome, job, script.program.offer.types, options.out, options.only)
     since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0

@@ -148,7 +148,7 @@ def _request(program: Program, job: CheckedJob, options: RunOptions) -> JobReque
         params |= read_parameters_file(options.params, job.parameters, types)
     params |= read_parameters(options.arguments, job.parameters, types)
     explain = (lambda _: None) if options.quiet else console.say
-    return JobRequest(program, job, (), params, options.submit_fields, options.alone, explain)
+    return JobRequest(program, job, (), params, options.submit_fields, options.alone, explain, out=options.out)
 
 
 @contextmanager

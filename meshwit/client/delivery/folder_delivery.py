@@ -14,6 +14,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import count_text
 from meshwit.outcome import JobState
+from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.replication.records import ChangesRecord
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.arrival import FolderArrival, export_changes
@@ -44,6 +45,12 @@ def deliver_folder(job: RecordedJob, out: Path | None, on_run: Callable[[Recorde
             _export(job, out, on_run)
     except ValueError as reason:
         raise CommandError(f"the files cannot be written: {reason}", code=ExitCode.FAILED) from None
+
+
+def is_undelivered(job: RecordedJob) -> bool:
+    """False if all results of a job of this device have arrived."""
+    views = job.peer.jobs_like(job.id)
+    return not (job.delivered_epoch and views) or any(view.undelivered or view.state in UNFINISHED for view in views)
 
 
 def list_notes(job: RecordedJob) -> list[str]:

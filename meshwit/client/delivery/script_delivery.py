@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from meshwit.client import console
-from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
+from meshwit.client.delivery.folder_delivery import deliver_folder, is_undelivered, list_notes
 from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.delivery.script_sending import ScriptDetails
 from meshwit.client.errors import CommandError, ExitCode
@@ -27,7 +27,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
         for _ in job.read_records(changes=True, on_wait=lambda: None):
             pass
     details = job.read_details(ScriptDetails)
-    if out is None and details.out and job.state is JobState.COMPLETED and job.has_news:
+    if out is None and details.out and job.state is JobState.COMPLETED and is_undelivered(job):
         _write_values(job, details)
 
 

@@ -6,6 +6,7 @@ its own `Session`. Modules that only one of these paths needs are imported lazil
 
 from __future__ import annotations
 
+import contextlib
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -32,6 +33,7 @@ from meshwit.system import SYSTEM
 if TYPE_CHECKING:
     from meshwit.client.connection import control_client, job_client
     from meshwit.client.connection.control_client import ControlClient
+    from meshwit.client.delivery import script_sending
     from meshwit.client.jobs import compiling, job_submission, peer_controllers, watched_job
     from meshwit.client.jobs.watched_job import WatchedJob
     from meshwit.events import JobEvent
@@ -50,6 +52,7 @@ else:
     job_submission = lazy_module("meshwit.client.jobs.job_submission")
     peer_controllers = lazy_module("meshwit.client.jobs.peer_controllers")
     job_messages = lazy_module("meshwit.peer.control.job_messages")
+    script_sending = lazy_module("meshwit.client.delivery.script_sending")
     job_outline = lazy_module("meshwit.peer.control.job_outline")
 
 T = TypeVar("T")
@@ -80,6 +83,7 @@ class JobRequest(NamedTuple):
         options: further fields of `Submit`, such as `roots` and `keep_s`.
         here: use no peer.
         explain: receives the reason if the job does not start on the running peer.
+        out: the destination for results that are files, if the job is detached or scheduled.
     """
 
     program: Program
@@ -89,6 +93,7 @@ class JobRequest(NamedTuple):
     options: Mapping[str, Any] = {}
     here: bool = False
     explain: Say = log_warning
+    out: Path | None = None
 
     def bind(self) -> list[Any]:
         """Return the parameter values in order. Raises ParameterError."""
@@ -109,6 +114,7 @@ def detach_on_mesh(request: JobRequest) -> str | None:
 
 def plan_on_mesh(request: JobRequest) -> list[str] | None:
     """Describe each peer's share of a job, and run nothing. See `_on_mesh`."""
+    request = request._replace(options={**request.options, "delivery": None})
     return _on_mesh(request, lambda client, submit, _: job_submission.plan(client, submit))
 
 
@@ -153,7 +159,15 @@ def _send_to_peer(request: JobRequest, send: Callable[[ControlClient, Submit, Co
         return None
     program, job, codec = request.program, request.job.name, _codec()
     try:
-        return send(client, job_submission.submission(program, job, request.bind(), codec, **request.options), codec)
+        arguments = request.bind()
+        submit = job_submission.submission(program, job, arguments, codec, **request.options)
+        if not submit.queue.is_unattended or "delivery" in request.options:
+            return send(client, submit, codec)
+        sending = script_sending.ScriptSending(program, request.job, request.out, request.explain)
+        started = send(client, submit := sending.complete(client, submit, arguments), codec)
+        with contextlib.suppress(KeyboardInterrupt, PeerError):  # the job exists, so its caller must get the id
+            sending.report(client, getattr(started, "id", str(started)), submit)
+        return started
     except control_client.NoAnswerError:
         return None
     except control_client.OtherVersionError as error:

@@ -1,0 +1,115 @@
+"""Submits a detached or scheduled `each` as a job that any of its owner's devices can lead."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.client.connection import job_client
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.delivery.folder_sending import add_folder, describe_folder
+from meshwit.client.delivery.sending import can_deliver, store_details
+from meshwit.client.each.printing import say
+from meshwit.client.each.run_recorder import RecordFiles
+from meshwit.client.each.runner import RunInput
+from meshwit.client.jobs import job_submission
+from meshwit.codec import Codec
+from meshwit.file_view.support import require_local_paths
+from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.job_options import JobOptions
+from meshwit.peer.control.job_messages import Submit
+from meshwit.programs.caller_folder import CommandOptions
+from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.input_runs import CommandPlan, pack_input
+from meshwit.programs.templates import Inputs
+
+SCRIPT: Final = """
+Job:each(Object:plan, ObjectCollection:inputs)
+{
+    MapCollection:runs = Grid.ForEach(input in inputs, ProcessingOptions(OnError: "Skip"))
+        => Program.RunInput(plan, input);
+}
+"""
+RUNS_MAX: Final = 1_000_000
+KEEP_S: Final = 7 * 86_400.0
+"""From its end, once it has been delivered."""
+
+
+class EachDetails(msgspec.Struct, frozen=True):
+    """What delivery needs.
+
+    Attributes:
+        inputs: those of each item, for `unpack_input`.
+        home: the name of the submitter's device.
+        output_folder: gets the files `stdout` and `stderr` there; empty if a command prints them.
+    """
+
+    plan: CommandPlan
+    inputs: list[bytes]
+    records: RecordFiles
+    keep_order: bool
+    tag: bytes | None
+    verbose: bool
+    home: str
+    output_folder: bytes
+
+
+def find_obstacle(peer: ControlClient | None, options: CommandOptions, queue: JobOptions) -> str:
+    """Why only a process on this device can lead a job with these options; empty if any device can."""
+    if peer is None or peer.runtime.pid == os.getpid():
+        return "no peer is running"
+    if not can_deliver(peer):
+        return "the peer was started before meshwit was updated"
+    needs = {
+        "--in-place": options.in_place,
+        "--no-repeat": not options.allows_repeats,
+        "--borrow": queue.borrow,
+        "a requirement on `home`": re.search(r"\bhome\b", queue.requires),
+    }
+    return next((f"it has {name}" for name, is_given in needs.items() if is_given), "")
+
+
+def submit_runs(
+    peer: ControlClient, details: EachDetails, runs: Sequence[RunInput], queue: JobOptions
+) -> tuple[str, DeliveryTerms]:
+    """Store the inputs, and start or schedule the job. Returns its id. Raises OSError, ValueError and PeerError."""
+    plan, records = details.plan, details.records
+    items = [pack_input(run.number, run.values) for run in runs]
+    stored = store_details(msgspec.structs.replace(details, inputs=[encoded for _, encoded in items]))
+    manifest = describe_folder(Path.cwd(), _list_named(plan, runs))
+    late = (os.path.realpath(path) for path in (records.joblog.removeprefix(b"+"), records.table) if path)
+    late_paths = [path.replace(os.sep.encode(), b"/").removeprefix(manifest.folder + b"/") for path in late]
+    manifest = msgspec.structs.replace(manifest, late_paths=late_paths, has_unknown_outputs=bool(records.results))
+    terms = add_folder(DeliveryTerms(JobKind.EACH, details=stored), manifest, queue, peer, say)
+    parts = queue.requires, require_local_paths(plan.local_paths).removesuffix(" and not home")
+    requires = " and ".join(f"({part})" for part in parts if part)
+    submit = job_client.asked_of(
+        Submit,
+        text=SCRIPT,
+        filename="",
+        job="each",
+        arguments=[msgspec.msgpack.encode(plan), items],
+        codec=Codec(),
+        roots=[Path.cwd()],
+        keep_s=KEEP_S,
+        queue=msgspec.structs.replace(queue, requires=requires, timeout=""),  # the plan has the timeout
+        delivery=terms,
+    )
+    return job_submission.leave(peer, submit, Codec(), say), terms
+
+
+def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
+    folder, variables = Path.cwd(), dict(os.environ)
+    yield from (glob.escape(path) if os.path.lexists(path) else path for path in plan.options.include)
+    for run in runs:
+        command = plan.template.command(Inputs(run.values, run.number), os.path.lexists)
+        needs = CommandNeeds(command, folder, variables, run.values, plan.local_paths)
+        named = {*needs.paths, *needs.append_only, *((needs.outside, *run.values) if needs.outside else ())}
+        yield from (glob.escape(path) for path in named if path != "." and os.path.lexists(path))
+        yield from needs.patterns
