@@ -31,7 +31,7 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
 from meshwit.model.delivery import JobKind
-from meshwit.outcome import Outcome
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.protocol.job_script import JobScript
