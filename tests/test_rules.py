@@ -44,6 +44,8 @@ SHARED = {
     "meshwit.files.encoding",
     "meshwit.files.received_files",
     "meshwit.files.ledger",
+    "meshwit.files.live_output",
+    "meshwit.model.input_text",
     "meshwit.files.formula_guard",
     "meshwit.files.overwrite_protection",
     "meshwit.files.atomic_write",

@@ -23,6 +23,7 @@ from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.events import PeersLeftOut, Printed, StreamEvent
 from meshwit.outcome import TaskFault
+from meshwit.peer.protocol.stream_needs import ItemLabel
 
 _OF_CALLS: Final = re.compile(r"`Python\.Call\w*`")
 """Matches the internal activities that call functions, which callers never see."""
@@ -42,12 +43,14 @@ class Entry(NamedTuple):
     Attributes:
         sent: when the item was sent.
         place: its `map` index; None for a single call.
+        label: its name in the job's list of items; None to leave it out.
     """
 
     future: Future[Any]
     item: Any
     sent: float = 0.0
     place: int | None = None
+    label: ItemLabel | None = None
 
 
 class Shortcut(Protocol):
@@ -135,15 +138,18 @@ class Stream(abc.ABC):
         """Run the call with an item; it fails if the stream has ended by itself. Raises RuntimeError once closed."""
         return self.submit_many([item])[0]
 
-    def submit_many(self, items: Iterable[Any], places: Iterable[int | None] = ()) -> list[Future[Any]]:
+    def submit_many(
+        self, items: Iterable[Any], places: Iterable[int | None] = (), labels: Iterable[ItemLabel] = ()
+    ) -> list[Future[Any]]:
         """Submit many items at little more than the cost of one. Raises RuntimeError.
 
         Args:
             items: one per call.
             places: their `map` indices, used to label task output.
+            labels: their names in the job's list of items.
         """
-        numbered = zip(items, chain(places, repeat(None)), strict=False)
-        entries = [Entry(Future(), item, 0.0, place) for item, place in numbered]
+        numbered = zip(items, chain(places, repeat(None)), chain(labels, repeat(None)), strict=False)
+        entries = [Entry(Future(), item, 0.0, place, label) for item, place, label in numbered]
         (self._heir or self)._adopt(entries)
         return [entry.future for entry in entries]
 
@@ -160,11 +166,11 @@ class Stream(abc.ABC):
             self._fail_all()
         self._want()
 
-    def submit_ahead(self, item: Any) -> Future[Any]:
+    def submit_ahead(self, item: Any, label: ItemLabel | None = None) -> Future[Any]:
         """As `submit`, for an item that others may `follow`: until then the stream does not end."""
         self._expect(1)
         try:
-            future = self.submit(item)
+            future = self.submit_many([item], labels=[label] if label else ())[0]
         except RuntimeError:
             self._expect(-1)
             raise
@@ -191,6 +197,9 @@ class Stream(abc.ABC):
 
     def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0) -> None:  # noqa: B027 - only a peer lists jobs
         """Update the job's progress or log; see `StreamReport`."""
+
+    def report_error(self, label: ItemLabel, error: str) -> None:  # noqa: B027 - only a peer lists jobs
+        """List an item as failed, whatever its task returned."""
 
     def begin_after(self, former: Stream) -> None:
         """Send nothing until another stream finishes, so `tasks_max` holds across both."""

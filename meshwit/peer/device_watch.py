@@ -73,7 +73,7 @@ class DeviceWatch:
         self._folder = folder
         self._rests_until = load_state(folder).rests_until
         self._limits = DeviceLimits()
-        self._is_resting = self._is_draining = False
+        self._is_resting = self._is_draining = self._is_out_of_service = False
 
     def apply(self, limits: DeviceLimits) -> None:
         """Put the owner's limits into force."""
@@ -92,12 +92,19 @@ class DeviceWatch:
         state = msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until)
         lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk cannot be written"
         self._look_at_load(probe_load())
-        return f"this device {self._own_rest() or 'works for others again'}{lasts}"
+        otherwise = "is still drained: see `meshwit drain`" if self._is_out_of_service else "works for others again"
+        return f"this device {self._own_rest() or otherwise}{lasts}"
 
     def drain(self) -> None:
         """Take no more work from others, because the peer will restart."""
         self._is_draining = True
         self._look_at_load(probe_load())
+
+    def set_out_of_service(self, is_out: bool) -> None:
+        """Apply `meshwit drain`."""
+        if is_out != self._is_out_of_service:
+            self._is_out_of_service = is_out
+            self._look_at_load(probe_load())
 
     def limit(self, slots: int) -> str:
         """Limit concurrent tasks until the peer stops. Returns a message."""
@@ -164,9 +171,10 @@ class DeviceWatch:
             running = self._own.profile.slots - self._engine.services.free_slots
             estimate = msgspec.structs.replace(load, busy_cores=running)
         self._benchmarks.update_load(None if own_rest else estimate)
-        resting = own_rest or may_work(self._when, load)
+        for_owner = own_rest or may_work(self._when, load)
+        resting = "is drained" if self._is_out_of_service else for_owner
         self._is_resting = bool(resting)
-        self._engine.rest(bool(resting))
+        self._engine.rest(bool(resting), finishes=not for_owner)
         is_in_use = self._when == "idle" and load.idle_s is not None and may_work("idle", load)
         if off_hours or is_in_use:
             self._engine.services.worker_service.give_way()

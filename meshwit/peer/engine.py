@@ -349,9 +349,9 @@ class JobEngine:
         roots = self.settings.roots if roots is None else roots
         return self.leader_service.open_stream(task, on_outcomes, settings=settings, roots=roots, calling=calling)
 
-    def rest(self, resting: bool) -> None:
+    def rest(self, resting: bool, *, finishes: bool = False) -> None:
         """While `resting`, work only on this peer's own jobs."""
-        self.services.worker_service.rest(resting)
+        self.services.worker_service.rest(resting, finishes=finishes)
 
     def limit(self, slots: int) -> int:
         """Limit concurrent tasks; returns the effective limit."""

@@ -250,10 +250,11 @@ class MeshPeer:
         own = parts.roster.known_peer(parts.me, me=True, heard_s=0.0, address=parts.own_address)
         others = [self._known(member, now) for member in parts.gossip.members.values() if member.id != parts.me]
         persons = parts.persons.names()
-        return [
+        views = [
             msgspec.structs.replace(view, person=persons.get(PeerId(view.id), ""), own=parts.is_own(PeerId(view.id)))
             for view in map(parts.access.with_route, peer_views([own, *others, *self._away()], __version__))
         ]
+        return list(map(parts.health.describe, views))
 
     def mesh(self) -> MeshView:
         """State of the mesh."""

@@ -61,6 +61,7 @@ from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.protocol_violations import ProtocolViolations
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
+from meshwit.peer.people.device_health import DeviceHealth
 from meshwit.peer.people.device_limits import OwnerLimits
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.people_service import PeopleService
@@ -263,6 +264,11 @@ class Parts:
 
         self.limits = OwnerLimits(self.bulletin, self.policy, self.is_own, peers, when_of, apply)
         self.on_owners.append(self.limits.refresh)
+        health = self.health = DeviceHealth(self.bulletin, self.policy, peers, self.device_watch.set_out_of_service)
+        self.on_owners.append(health.refresh)
+        leader_service = self.jobs.engine.leader_service
+        leader_service.on_blame = health.blame
+        leader_service.on_step_over = lambda over: health.clear(over.activity, over.seen)
 
     def _owners_changed(self) -> None:
         for notify in self.on_owners:

@@ -74,6 +74,7 @@ class _Execution:
         self._home = Path(folder) if folder else None
         self._program = RunningProgram(request, host, self._environment, proof, missing_locales, logs=log)
         self._denied = b""
+        self._real_root = os.fsencode(self._home.drive) if self._home else request.real_root
 
     def perform(self) -> RunReply:
         request = self._request
@@ -140,7 +141,8 @@ class _Execution:
             marked_attempt(workspace.private, workspace.folder, request.job),
             workspace.watching([*request.files, *request.named]) as on_start,
         ):
-            run = partial(self._program.run, workspace.private, workspace.folder, on_start)
+            roots = None if self._real_root is None else (os.fsencode(workspace.root), self._real_root)
+            run = partial(self._program.run, workspace.private, workspace.folder, on_start, roots=roots)
             if request.is_fenced and not self._host.is_home:
                 reply, was_fenced = _fence.call(run, request.job, self._host.scratch, self._environment)
             else:
@@ -155,7 +157,7 @@ class _Execution:
     def _finish(self, reply: RunReply, workspace: Workspace, *, in_copy: bool) -> RunReply:
         request = self._request
         try:
-            real_root = os.fsencode(self._home.drive) if self._home else request.real_root
+            real_root = self._real_root
             roots = (os.fsencode(workspace.root), real_root) if in_copy and real_root is not None else None
             reply = self._program.add_output(reply, workspace.private, roots)
             is_unfinished = reply.timed_out or reply.signal

@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from meshwit.files.live_output import announcing
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
@@ -57,6 +58,7 @@ class RunningProgram:
         folder: Path,
         on_start: Callable[[Callable[[], None]], None] | None = None,
         launcher: Spawner | None = None,
+        roots: tuple[bytes, bytes] | None = None,
     ) -> RunReply:
         """Run it in a folder, with its streams in `private`; see `run_process`. Raises OSError if it cannot start."""
         request, host, command = self.request, self.host, os.fsdecode(self.request.command)
@@ -69,6 +71,7 @@ class RunningProgram:
         with contextlib.ExitStack() as stack:
             streams = [stack.enter_context(stdin.open("rb", buffering=0))]
             streams += [stack.enter_context(open(private / name, "ab", 0)) for name in ("stdout", "stderr")]
+            stack.enter_context(announcing(private, roots))
             stack.callback(os.umask, os.umask(request.umask & 0o077))
             started, began = time.time(), time.monotonic()
             ended = run_process(arguments, folder, self.variables, streams, request.timeout_s, on_start, launcher)

@@ -15,12 +15,13 @@ app = CommandLine()
 @app.command()
 def down(
     every: Annotated[bool, Option("--all", help="Stop all peers of this device.")] = False,
+    drain: Annotated[bool, Option("--drain", help="Finish the running tasks first.")] = False,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
 ) -> None:
     """Stop the peer of this device. It stays a member; `meshwit up` starts it again."""
     with errors_reported(as_json):
-        stopped = stop_peers(home, on, every=every)
+        stopped = stop_peers(home, on, every=every, drain=drain)
     if as_json:
         print(json.dumps({"stopped": stopped}))

@@ -51,7 +51,9 @@ class EachCommand(DescribedCommand):
         at = 0
         while at < len(args) and args[at].startswith("-") and args[at] != "--":
             option = args[at]
-            at += 2 if option in valued or (re.fullmatch(r"-[kqrv0Xm]+.", option) and f"-{option[-1]}" in valued) else 1
+            at += (
+                2 if option in valued or (re.fullmatch(r"-[kqruv0Xm]+.", option) and f"-{option[-1]}" in valued) else 1
+            )
             if option.partition("=")[0] in _WITH_ASSIGNMENTS and at < len(args) and re.match(r"[\w-]+=", args[at]):
                 args.insert(at, option.partition("=")[0])
         try:
@@ -70,6 +72,10 @@ def each(
         str, Option("--jobs", "-j", "-P", metavar="N", help="Runs at a time, on all devices together.")
     ] = "",
     keep_order: Annotated[bool, Option("--keep-order", "-k", help="Print the output in input order.")] = False,
+    ungroup: Annotated[bool, Option("--ungroup", "-u", help="Print output as it comes, even half lines.")] = False,
+    linebuffer: Annotated[
+        bool, Option("--linebuffer", "--line-buffer", "--lb", help="Print whole lines as they come.")
+    ] = False,
     tag: Annotated[bool, Option("--tag", help="Start each line of output with the run's inputs.")] = False,
     tagstring: Annotated[str, Option("--tagstring", "--tag-string", metavar="TEXT", help="Start it with TEXT.")] = "",
     verbose: Annotated[bool, Option("-v", help="Print each command before its output.")] = False,
@@ -143,6 +149,9 @@ def each(
     """
     background = detaching.detached_folder()
     with _errors(), in_process_peer():
+        if (ungroup or linebuffer) and (queue.detach or queue.is_scheduled):
+            hint = "watch a run with: meshwit items JOB --output N --follow"
+            raise CommandError("-u and --linebuffer cannot be combined with --detach, --at or --after", hint)
         if not (background or dry_run or plan):
             confirm_borrowing(queue)
         if queue.detach and not (background or dry_run or plan):
@@ -173,7 +182,7 @@ def each(
         line_start = tagstring or ("{}" if tag else None)
         output = OutputOptions(
             keep_order, line_start, verbose, joblog, results, collect or (), out, resume, resume_failed
-        )
+        )._replace(ungroup=ungroup, linebuffer=linebuffer)
         job = CommandJob(given, output, jobs or "0")
         if plan:
             files, names = job.sent_names(options)

@@ -18,6 +18,7 @@ from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.device.peer_names import shown
 from meshwit.client.jobs.job_names import out_of_reach
 from meshwit.peer.control.api import JobView
+from meshwit.peer.control.views import UNFINISHED
 
 app = CommandLine()
 
@@ -51,6 +52,9 @@ def jobs(
         return
     width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
     print("\n".join(job_lines(views, width)))
+    for view in views:
+        if view.note and (view.undelivered or view.state in UNFINISHED):
+            print(one_line(f"{view.id}: {view.note}", 400), file=sys.stderr)
     if older:
         which = "with that id prefix" if like else "with a given name or id"
         print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those {which}", file=sys.stderr)
@@ -92,4 +96,6 @@ def state_text(job: JobView) -> str:
     if job.state == "running" and job.waiting:
         return "waiting"
     lacks = job.failed and job.state == "completed"
-    return one_line(job.state, 20) + (f", {job.failed:,} {'failed' if job.program else 'skipped'}" if lacks else "")
+    failures = f"{job.failed:,} {'failed' if job.program or job.kind in ('each', 'map') else 'skipped'}"
+    delivery = "arriving" if job.is_arriving else "undelivered" if job.undelivered else ""
+    return ", ".join(filter(None, (one_line(job.state, 20), failures if lacks else "", delivery)))

@@ -69,7 +69,8 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
     width = shutil.get_terminal_size().columns if is_terminal(console.stdout()) else None
     if capable is not None:
         views = [capable.noted(one) for one in views]
-    console.show("\n".join(peer_lines(views, width, keep="note" if capable is not None else "")))
+    needs_note = capable is not None or any(view.failures or view.drained for view in views)
+    console.show("\n".join(peer_lines(views, width, keep="note" if needs_note else "")))
     console.say(mesh_text(mesh))
     for text in _describe_file_means(views):
         console.say(sanitize(text))

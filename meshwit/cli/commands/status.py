@@ -12,7 +12,7 @@ from meshwit.cli.commands.jobs import peers_text
 from meshwit.cli.followed_job import GOES_ON, decide_hint, question, until_back
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
-from meshwit.cli.output.terminal import duration_text
+from meshwit.cli.output.terminal import duration_text, one_line
 from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.model.incidents import waiting_text
 from meshwit.peer.control.api import JobView
@@ -49,10 +49,13 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "priority", str(job.priority or "")
     yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
     yield "queue", waiting_text(job.waiting, job.starts_at)
-    yield "schedule", job.note
+    if job.undelivered:
+        kept = f"not delivered to {job.submitter} yet, and kept until then; to fetch them: meshwit result {job.id}"
+        yield "results", "arriving on this device" if job.is_arriving else kept
+    yield "note" if job.undelivered else "schedule", one_line(job.note, 400)
     yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""
     if job.failed:
-        where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"
+        where = f"see: meshwit items {job.id}, or meshwit logs {job.id}"
         yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
     yield "done by", peers_text(job.peers, PEERS_SHOWN)
     yield "submitted on", job.submitter

@@ -14,6 +14,7 @@ from meshwit.client.connection.control_client import ControlClient, NoAnswerErro
 from meshwit.client.connection.waiting_peers import end_waiting, waiting
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.model.display_text import count_text
 from meshwit.peer.control.runtime_file import home_folder
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
@@ -74,7 +75,16 @@ def _gone(is_gone: Callable[[], bool], within_s: float) -> bool:
     return True
 
 
-def stop_peers(home: Path | None = None, on: str = "", *, every: bool = False) -> list[str]:
+def _finish_tasks(clients: list[ControlClient]) -> None:
+    said = 0
+    while left := sum(client.call("finish-tasks", int, {}) for client in clients):
+        if left != said:
+            console.say(f"waiting for {count_text(left, 'task')} to finish; Ctrl+C keeps the peer running")
+        said = left
+        time.sleep(0.2)
+
+
+def stop_peers(home: Path | None = None, on: str = "", *, every: bool = False, drain: bool = False) -> list[str]:
     """Stop the peer of this device, the one named `on`, or `every` one. Returns their names. Raises CommandError."""
     running = find_all(home)[0]
     if (every or not running) and not on and end_waiting(home_folder(home)):
@@ -82,6 +92,8 @@ def stop_peers(home: Path | None = None, on: str = "", *, every: bool = False) -
         if not running:
             return []
     found = running if every and running else [reach(home, on, " or all of them: --all")]
+    if drain:
+        _finish_tasks([one.client for one in found])
     for one in found:
         stop(one.client, one.client.down)
         console.say(f"{shown(one.mesh.me.name)} has stopped")

@@ -18,6 +18,7 @@ from meshwit.bench.durations import duration_text
 from meshwit.client.each import inputs
 from meshwit.client.each.commands import command_text, portable
 from meshwit.client.each.halting import Halting
+from meshwit.client.each.live_printing import LivePrinter
 from meshwit.client.each.options import InputOptions, OutputOptions, parse_block, parse_jobs
 from meshwit.client.each.printing import RunPrinter, describe, say
 from meshwit.client.each.run_records import GrowingTable, JobLog, ResultFiles, Study, log_row
@@ -25,7 +26,7 @@ from meshwit.client.each.run_streams import RunStreams
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, named_values, table_source
 from meshwit.client.executor.progress_line import ProgressLine
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, list_some
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
 from meshwit.programs.messages import RunReply
@@ -166,6 +167,11 @@ class CommandJob:
             self._study[1].rewrite(self._renumbered)
         runner, printer = Runner(plan, streams, halting), self._printer(commands=self._output.verbose)
         progress = ProgressLine(plan.total)
+        if isinstance(printer, LivePrinter):
+            runner.on_start, runner.on_retry = printer.start, printer.retry
+            printer.watch(streams.read_running)
+            if self._output.ungroup:
+                progress.close()  # it would overwrite half a line
 
         def ended(run: EndedRun) -> None:
             if run.reply.exit_code > 0 and len(self._failures) < FAILURES_SHOWN:
@@ -174,11 +180,18 @@ class CommandJob:
             progress.ended()
 
         try:
-            runner.run(ended, is_interrupted)
+            runner.run(ended, lambda: is_interrupted() or printer.error is not None)
         finally:
             progress.close()
             printer.close()
             self._summarize(runner, halting, time.monotonic() - began)
+        if printer.error:
+            raise printer.error
+        if printer.misprinted:
+            raise ValueError(
+                f"stdout has lines of discarded attempts, from run {list_some(list(map(str, printer.misprinted)))}. "
+                "The files are not affected. For exact output, leave out -u and --linebuffer"
+            )
 
     def _open_table(self, study: Study) -> GrowingTable:
         names = (Path(f"results-{count}.csv" if count > 1 else "results.csv") for count in itertools.count(1))
@@ -216,6 +229,10 @@ class CommandJob:
     def _printer(self, *, commands: bool) -> RunPrinter:
         output = self._output
         tag = None if output.tag is None else Template(output.tag.replace("\\t", "\t"), self._given.names)
+        if (output.ungroup or output.linebuffer) and not output.results:
+            return LivePrinter(
+                self._store, keep_order=output.keep_order, tag=tag, commands=commands, by_line=not output.ungroup
+            )
         return RunPrinter(
             self._store, keep_order=output.keep_order, tag=tag, commands=commands, outputs=not output.results
         )

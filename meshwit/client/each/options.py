@@ -45,6 +45,8 @@ class OutputOptions(NamedTuple):
     out: Path | None
     resume: bool
     resume_failed: bool
+    ungroup: bool = False
+    linebuffer: bool = False
 
 
 def parse_jobs(text: str, slots: int) -> int:

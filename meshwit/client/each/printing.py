@@ -33,6 +33,10 @@ class RunPrinter:
         tag: goes before each line.
         commands: print each command before its output.
         outputs: false if they go to files instead.
+
+    Attributes:
+        misprinted: the runs of which stdout has lines from a discarded attempt.
+        error: why printing has failed in another thread.
     """
 
     def __init__(
@@ -42,6 +46,8 @@ class RunPrinter:
         self._commands, self._outputs = commands, outputs
         self._waiting: dict[int, EndedRun] = {}
         self._next = 0
+        self.misprinted: list[int] = []
+        self.error: OSError | None = None
         self._warnings: Counter[str] = Counter()
 
     def add(self, run: EndedRun) -> None:
@@ -59,13 +65,20 @@ class RunPrinter:
             if count > WARNINGS_SHOWN:
                 say(f"{count - WARNINGS_SHOWN:,} more warnings of the kind {code}")
 
-    def _print(self, run: EndedRun) -> None:
-        reply, tag = run.reply, os.fsencode(self._tag.text(run.inputs)) + b"\t" if self._tag else b""
+    def _tag_of(self, run: EndedRun) -> bytes:
+        return os.fsencode(self._tag.text(run.inputs)) + b"\t" if self._tag else b""
+
+    def _print_output(self, run: EndedRun) -> None:
+        reply, tag = run.reply, self._tag_of(run)
         if self._commands:
             self._copy(os.fsencode(run.command) + b"\n", tag, sys.stdout.buffer)
         if self._outputs:
             self._copy(reply.stdout, tag, sys.stdout.buffer)
             self._copy(reply.stderr, tag, sys.stderr.buffer)
+
+    def _print(self, run: EndedRun) -> None:
+        reply = run.reply
+        self._print_output(run)
         if reply.error or reply.signal:
             say(f"{describe(run)}: {reply.failure}")
         for warning in run.warnings:

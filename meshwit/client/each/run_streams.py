@@ -16,7 +16,7 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
@@ -30,6 +30,7 @@ from meshwit.client.working_alone import in_task
 from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
 from meshwit.file_view.support import OBSTACLE, CallerView, require_local_paths, require_view
+from meshwit.files.live_output import OutputChunk
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.job_environment import current_environment
@@ -38,6 +39,7 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
 from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.items import RunningQuery
 from meshwit.programs.caller_folder import CallerFolder
 from meshwit.programs.messages import HOME_VARIABLE, Packed
 from meshwit.workspace.folder_listing import Audience
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from meshwit.client import session
     from meshwit.client.connection.control_client import ControlClient
     from meshwit.client.executor import remote_streams
+    from meshwit.client.executor.local_streams import LocalStream
     from meshwit.peer.control import job_messages
     from meshwit.peer.queue import cluster_nodes
 else:
@@ -169,6 +172,14 @@ class RunStreams:
                 stream = self._streams[key] = self._open(key[0], self._placement, means)
                 stream.window_min = WINDOW_MAX  # the caller limits what it submits
             return self._streams[key]
+
+    def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
+        """Further output of the running runs, by number. Raises PeerError."""
+        with self._lock:
+            first = next(iter(self._streams.values()))
+        if self.peer is None:
+            return cast("LocalStream", first).read_running(query)
+        return self.peer.call(f"jobs/{first.id}/running-output", dict[int, OutputChunk], msgspec.to_builtins(query))
 
     def leave_out(self, reasons: Mapping[str, str]) -> None:
         """Give these devices no further runs."""

@@ -26,7 +26,9 @@ from meshwit.client.each.run_streams import FileMeans, RunStreams
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.model.input_text import describe_input
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
 from meshwit.programs.caller_folder import CommandOptions, PreparedRun
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.settlement import SettledRun, Settlement
@@ -52,6 +54,12 @@ class RunInput(NamedTuple):
     number: int
     values: Sequence[str]
     stdin: bytes = b""
+
+    @property
+    def label(self) -> ItemLabel:
+        """Its name in the job's list of items."""
+        text = " ".join(self.values) or (f"{len(self.stdin):,} bytes of stdin" if self.stdin else "")
+        return ItemLabel(1, self.number, describe_input(text))
 
 
 class EndedRun(NamedTuple):
@@ -106,10 +114,13 @@ class Runner:
     Attributes:
         devices: the number of ended runs on each.
         notices: what the user should know about the job.
+        on_start, on_retry: called with each attempt before it is submitted, and with each failed try but the last.
     """
 
     def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
         self.devices: Counter[str] = Counter()
+        self.on_start: Callable[[EndedRun], None] = lambda _: None
+        self.on_retry: Callable[[EndedRun], None] = lambda _: None
         self._plan, self._streams, self._halting = plan, streams, halting
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
         job = self._main.id or self._folder.token
@@ -222,6 +233,7 @@ class Runner:
                 one.command, run.values, plan.options, run.stdin, course=one.course, may_be_copied=may_be_copied
             )
             self.notices.announce_in_place(run.number, prepared)
+            self.on_start(one.ended(RunReply()))
             with self._room:
                 if self._is_stopping:
                     return
@@ -231,7 +243,7 @@ class Runner:
                 means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
                 stream = self._streams.stream(at_home=at_home, means=means if prepared.has_view else FileMeans.COPY)
                 one = self._open[one.order] = one._replace(prepared=prepared, stream=stream)
-                future = stream.submit(prepared.packed)
+                future = stream.submit_many([prepared.packed], labels=[run.label])[0]
         except Exception as reason:
             future = Future()
             future.set_exception(reason)
@@ -256,7 +268,7 @@ class Runner:
 
     def _settle(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:
         def is_retried(reply: RunReply) -> bool:
-            return bool(
+            return not reply.error.startswith(SKIPPED_BY) and bool(
                 reply.failure and one.prepared and one.number < self._plan.tries and not self._halting.is_reached
             )
 
@@ -270,7 +282,7 @@ class Runner:
             return
         if error is not None:
             why_in_place = one.prepared and not one.prepared.has_view and one.prepared.why_in_place
-            why = f"it {why_in_place}, but " if why_in_place else ""
+            why = f"it {why_in_place}, but " if why_in_place and not str(error).startswith(SKIPPED_BY) else ""
             outcome = SettledRun(RunReply(started=time.time()).failed(why + str(error).partition("\n")[0]))
             record(outcome.reply).write()
         else:
@@ -287,6 +299,7 @@ class Runner:
             self._start(one._replace(course=outcome, discarded=discarded))
         elif is_retried(outcome.reply):
             self._main.report(note=f"run {one.run.number}: {outcome.reply.failure}; it is retried")
+            self.on_retry(one.ended(outcome.reply))
             self._folder.refresh()
             left = one.course.replaceable | outcome.written
             course = self._policy.start._replace(replaceable=left)
@@ -324,6 +337,7 @@ class Runner:
             heapq.heappush(self._free_slots, one.slot)
             self._room.notify()
         if reply.failure:
+            self._main.report_error(one.run.label, reply.failure)
             self._main.report(failed=self._halting.failed)
 
     def _keep_leftovers(self) -> None:

@@ -13,6 +13,7 @@ from itertools import islice
 from typing import Any, Final
 
 from meshwit.client.streams import Entry, Stream
+from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.plugins.python import loaded
 from meshwit.pycall.function_calls import PackedFunction, pack_call
 from meshwit.pycall.pickling.fresh_callables import FIXED
@@ -29,6 +30,7 @@ class CallGroup:
         calls: the arguments of each.
         first: place of the first in its `map`.
         with_code: items of the stream have a place for a function's code.
+        label: names a call by its place and arguments.
 
     Attributes:
         future: ends when the task has, and the attributes below are set.
@@ -41,7 +43,14 @@ class CallGroup:
     """
 
     def __init__(
-        self, stream: Stream, function: PackedFunction, calls: FlatCalls, first: int, *, with_code: bool
+        self,
+        stream: Stream,
+        function: PackedFunction,
+        calls: FlatCalls,
+        first: int,
+        *,
+        with_code: bool,
+        label: Callable[[int, tuple[Any, ...] | None], ItemLabel],
     ) -> None:
         self.future: Future[None] = Future()
         self.values: list[Any] = []
@@ -49,14 +58,15 @@ class CallGroup:
         self.call_s = float("inf")
         self._stream = stream
         self._function = function
-        self._first = first
+        self._first, self._label = first, label
         self._code = (function.code,) if with_code else ()
         self._is_cancelled = False
         self._calls = calls if FIXED.issuperset(map(type, calls.arguments)) else self._pickled(calls)
         call = pickle.dumps((call_all, (*function, self._calls, first), {}), 5)
         if len(call) > GROUP_BYTES_MAX:
             raise ValueError("the calls are too large for a group")
-        self._task = stream.submit_ahead((call, [], None) if with_code else (call, []))
+        name = label(first, None)._replace(text=f"calls {first} to {first + len(calls) - 1}, as one task")
+        self._task = stream.submit_ahead((call, [], None) if with_code else (call, []), name)
         self._task.add_done_callback(self._ended)
 
     def cancel(self) -> None:
@@ -99,7 +109,8 @@ class CallGroup:
             left = islice(self._calls, made, None) if made < len(self._calls) else ()
             for place, call in enumerate(left, self._first + made):
                 head, buffers, *_ = pack_call(self._function, call, {}) if type(call) is tuple else call
-                again.append(Entry(Future(), (head, buffers, *self._code), place=place))
+                label = self._label(place, call if type(call) is tuple else None)
+                again.append(Entry(Future(), (head, buffers, *self._code), place=place, label=label))
             self.rest += [entry.future for entry in again]
             self.future.set_result(None)
         except Exception as reason:  # e.g. the function's module was reloaded

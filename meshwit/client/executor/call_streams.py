@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import os
 import sys
@@ -33,11 +34,12 @@ from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import DeclaredNeeds
 from meshwit.file_view.support import require_local_paths
 from meshwit.lazy import lazy_module
+from meshwit.model.input_text import describe_call
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.protocol.calling_program import CallingProgram
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.stream_needs import ItemLabel, StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import loaded, plain_value, with_own_arrays, with_short_head
 from meshwit.programs.call_queries import locate
@@ -74,6 +76,7 @@ SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.mino
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
 _view_offer = lazy_module("meshwit.client.view_offer")
+_map_numbers = itertools.count(1)
 _log = logging.getLogger("meshwit")
 Call = tuple[tuple[Any, ...], dict[str, Any]]
 """Positional and keyword arguments."""
@@ -124,6 +127,7 @@ class CallSeries:
     Attributes:
         function: a callable or an activity name.
         copies: copy all arguments of later calls, even large arrays, since they may change before being sent.
+        number: counts the program's maps from 1; 0 until one of its calls is labelled.
     """
 
     function: Callable[..., Any] | str
@@ -131,6 +135,15 @@ class CallSeries:
     snapshot: CallerSnapshot = field(default_factory=CallerSnapshot)
     packed: PackedFunction | None = None
     copies: bool = False
+    number: int = 0
+
+    def label(self, place: int | None, arguments: tuple[Any, ...] | None) -> ItemLabel:
+        """The name of a call in the job's list of items. A single call has no place."""
+        text = "" if arguments is None else describe_call(self.function, arguments)
+        if place is None:
+            return ItemLabel(0, 0, text)
+        self.number = self.number or next(_map_numbers)
+        return ItemLabel(self.number, place, text)
 
 
 class CallStreams:
@@ -228,9 +241,13 @@ class CallStreams:
         for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
             buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
         if route is CallRoute.DIRECT and isinstance(found[0], tuple) and stream.shortcut is not None:
-            return [stream.shortcut.submit(found[0]) or stream.submit(found[0])]
+            return [
+                stream.shortcut.submit(found[0]) or stream.submit_many(found, labels=self._label(series, calls, ()))[0]
+            ]
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
-        submitted = iter(stream.submit_many([found[at] for at in good], [places[at] for at in good] if places else ()))
+        places = [places[at] for at in good] if places else ()
+        labels = self._label(series, [calls[at] for at in good], places)
+        submitted = iter(stream.submit_many([found[at] for at in good], places, labels))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
@@ -245,7 +262,9 @@ class CallStreams:
         try:
             form = self._form_for(packed)
             stream = self._stream(form, series.needs, series.snapshot)
-            return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE) if stream.takes_blobs else None
+            if not stream.takes_blobs:
+                return None
+            return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE, label=series.label)
         except Exception:  # one by one, each call gets its own error
             return None
 
@@ -260,7 +279,9 @@ class CallStreams:
         count = counts.pop()
         items = [args[0] if count == 1 else args for args, _ in calls]
         stream = self._stream(CallForm(name, 0 if count == 1 else count), series.needs)
-        return stream.submit_many(self._copied(items) if series.copies else items, places)
+        return stream.submit_many(
+            self._copied(items) if series.copies else items, places, self._label(series, calls, places)
+        )
 
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
@@ -269,7 +290,7 @@ class CallStreams:
         sent: list[Any] = [*buffers]
         if stream.takes_blobs:
             self._arrays.share([sent])
-        return stream.submit((call, sent))
+        return stream.submit_many([(call, sent)], labels=() if self.here else [ItemLabel(0, 0, "")])[0]
 
     def close(self, *, cancel_waiting: bool = False) -> None:
         """Stop accepting calls; `cancel_waiting` cancels unsent ones."""
@@ -291,6 +312,10 @@ class CallStreams:
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
+    def _label(self, series: CallSeries, calls: list[Call], places: Sequence[int]) -> list[ItemLabel]:
+        numbered = () if self.here else itertools.zip_longest(places, calls)  # without a peer, nobody lists them
+        return [series.label(place, call[0]) for place, call in numbered]
+
     def _fits_by_name(self, function: Callable[..., Any], needs: StreamNeeds, calls: list[Call]) -> bool:
         if (peer := self._peer) is None or not self._shared.module_of(function, peer, needs):
             return False
@@ -305,7 +330,9 @@ class CallStreams:
         form = CallForm(BY_NAME, 3, needed_for(module), NO_FUNCTION.format(package=module.partition(".")[0]))
         items = _named_items(series.function, calls)
         stream = self._stream(form, series.needs, series.snapshot)
-        return stream.submit_many(self._copied(items) if series.copies else items, places)
+        return stream.submit_many(
+            self._copied(items) if series.copies else items, places, self._label(series, calls, places)
+        )
 
     def _all(self) -> list[Stream]:
         return [*self._former, *(stream for _, stream in self._streams.values())]

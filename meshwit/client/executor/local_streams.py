@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import queue
 import threading
+from concurrent.futures import CancelledError
 from typing import Any, TypeAlias, cast
 
 import msgspec
@@ -15,14 +16,18 @@ import msgspec
 from meshwit import events
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
+from meshwit.files.live_output import OutputChunk
 from meshwit.lang import program as ir
+from meshwit.lazy import lazy_module
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.calling_program import CallingProgram
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.items import RunningQuery
+from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport
 
+_local_items = lazy_module("meshwit.peer.items.local_items")
 _Handed: TypeAlias = list[tuple[int, Any | TaskFault]] | events.StreamEvent | Exception | None
 
 
@@ -60,6 +65,15 @@ class LocalStream(Stream):
             leader = self._job.leader
             self._outcomes.put(None if leader.state is JobState.COMPLETED else _why(leader))
 
+    def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
+        """See `LocalItems.read_running`; call it from another thread than the peer's."""
+        reading = _local_items.LocalItems(self._peer.services).read_running(self._job.id, query)
+        try:
+            return dict(asyncio.run_coroutine_threadsafe(reading, self._loop).result())
+        except (RuntimeError, CancelledError):  # the loop has ended
+            reading.close()
+            return {}
+
     def _wake(self) -> None:
         try:
             self._loop.call_soon_threadsafe(self._send)
@@ -78,11 +92,14 @@ class LocalStream(Stream):
                 self._reject(entry, StreamEndedError("the stream was cancelled"))
             leader_service.cancel(job)
             return
-        self._launch(entries)
+        first = self._launch(entries)
         last = self._all_sent() and not self._last_sent
         if entries or last:
             self._last_sent = self._last_sent or last
             leader_service.append(job, [entry.item for entry in entries], last=last)
+        if labels := {number: entry.label for number, entry in enumerate(entries, first) if entry.label}:
+            leader = cast(StreamLeader, job.leader)
+            leader_service.perform(job, leader.reported(StreamReport(labels=labels), self._loop.time()))
 
     def _seen(self, event: events.JobEvent) -> None:
         if isinstance(event, events.Printed):

@@ -11,6 +11,8 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
+from msgspec.structs import replace
+
 from meshwit import events
 from meshwit.client.connection import job_client
 from meshwit.client.connection.control_client import ControlClient
@@ -32,7 +34,7 @@ from meshwit.peer.control.job_messages import (
     encode,
     event_of,
 )
-from meshwit.peer.protocol.stream_needs import StreamReport
+from meshwit.peer.protocol.stream_needs import ItemLabel, StreamReport
 
 OnEvent = Callable[[events.StreamEvent], None]
 NOTES_MAX: Final = 1000
@@ -87,7 +89,20 @@ class RemoteStream(Stream):
         with self._lock:
             last = self._report
             notes = (*last.notes[-NOTES_MAX:], *new)
-            self._report = StreamReport(total or last.total, failed or last.failed, notes, last.uncounted + uncounted)
+            self._report = replace(
+                last,
+                total=total or last.total,
+                failed=failed or last.failed,
+                notes=notes,
+                uncounted=last.uncounted + uncounted,
+            )
+        self._signal.set()
+
+    def report_error(self, label: ItemLabel, error: str) -> None:
+        """Send this with the next items."""
+        text = error[:1000].encode(errors="backslashreplace").decode()
+        with self._lock:
+            self._report = replace(self._report, errors=(*self._report.errors[-NOTES_MAX:], (label, text)))
         self._signal.set()
 
     def _wake(self) -> None:
@@ -149,6 +164,8 @@ class RemoteStream(Stream):
             direct, self.direct = self.direct, 0
             if report := (None if self._report is self._reported else self._report):
                 self._report = self._reported = StreamReport(report.total, report.failed, (), report.uncounted)
+            if labels := {number: entry.label for number, entry in enumerate(entries, first) if entry.label}:
+                report = replace(report or self._report, labels=labels)
         self._connection.send(encode(Items(first, header, buffers, direct, report)))
 
     # --- the thread that reads -----------------------------------------------------------------------------------

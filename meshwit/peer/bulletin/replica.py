@@ -45,6 +45,8 @@ KINDS: Final = frozenset(
         "sponsor",
         "due",
         "delivered",
+        "drain",
+        "failures",
     )
 )
 """The kinds with a limit of their own. Those of later releases are relayed too, and share one."""

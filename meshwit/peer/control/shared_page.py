@@ -36,10 +36,10 @@ FILE_NAME: Final = "page.pem"
 _DAYS: Final = 3650
 _NAME: Final = "meshwit.local"
 _OWNERS: Final = re.compile(
-    r"/v1/(?:page|share|shares|unshare|down|leave|mine|records|jobs/run"
+    r"/v1/(?:page|share|shares|unshare|down|finish-tasks|leave|mine|records|jobs/run"
     r"|jobs/[^/]+/(?:on-end|surroundings|sending|delivery|delivered))"
 )
-_READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/timeline)")
+_READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/(?:timeline|items|item-output))")
 _STARTING: Final = re.compile(r"/v1/(?:plan|start|render)")
 _REFUSALS: Final = {
     "look": "this link is view-only",

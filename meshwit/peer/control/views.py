@@ -25,7 +25,7 @@ REPLY_PREFIX: Final = "meshwit-reply-"
 RUNS: Final = ("running", "paused")
 SCHEDULED: Final = "scheduled"
 UNFINISHED: Final = (*RUNS, "interrupted", "held", SCHEDULED)
-OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
+OF_A_PROGRAM: Final = "the results of that job went straight to the command or Python program that started it"
 
 
 class PeerView(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,6 +57,8 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         relay: name of the member that relays.
         bytes_in, bytes_out: received and sent over the current link.
         resting: why it takes no work from other devices now; empty if it does.
+        drained: it was taken out of service; `may_drain` if this device may change that.
+        failures: recent items that failed there but succeeded elsewhere, if there are several; `note` has the error.
     """
 
     id: str = ""
@@ -93,6 +95,9 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     bytes_in: int = 0
     bytes_out: int = 0
     resting: str = ""
+    drained: bool = False
+    may_drain: bool = False
+    failures: int = 0
 
 
 class PersonDevice(msgspec.Struct, frozen=True):

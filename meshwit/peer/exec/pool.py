@@ -13,7 +13,7 @@ import os
 import sys
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, assert_never
@@ -25,6 +25,7 @@ from meshwit.bench.memory import usable_memory_bytes
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.file_view.call_protocol import ViewedPython
+from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.frames import FrameError
@@ -297,6 +298,17 @@ class WorkerPool:
     def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
         return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size, stderr)
+
+    def read_output(self, steps: Container[int], item: int, cursor: OutputCursor | None) -> OutputChunk | None:
+        """Further output of an item of one of these steps; None unless it runs here."""
+
+        def find_slots() -> list[int]:
+            return [lane.worker for lane in self.lanes(str) if lane.item == item and int(lane.activity) in steps]
+
+        slots = find_slots()
+        worker = self._crew.workers[slots[0]] if slots else None
+        chunk = worker.read_output(cursor) if worker else None
+        return chunk if chunk and find_slots() == slots else None
 
     def warm(self) -> None:
         """Start all worker processes now."""

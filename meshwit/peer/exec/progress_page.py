@@ -11,6 +11,8 @@ import mmap
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from meshwit.files.live_output import ANNOUNCERS
+
 SERIAL: Final = 0
 """Cell: serial of the present run; 0 for none."""
 POSITION: Final = 1
@@ -33,6 +35,8 @@ IMPORT_MAX_NS: Final = 60_000_000_000
 
 PAGE_BYTES: Final = 4096
 _CELLS: Final = 8
+_NOTE_BYTES: Final = 7
+"""Cell: size of the encoded `ProgramFiles` that follow the cells; 0 while no program runs."""
 
 
 _own: Final[list[ProgressPage]] = []
@@ -68,6 +72,16 @@ class ProgressPage:
         self.cells = self._bytes[: _CELLS * 8].cast("Q")
         if not create:
             _own.append(self)
+            ANNOUNCERS.append(self._announce)
+
+    def _announce(self, note: bytes) -> None:
+        if not self._map.closed and len(note) <= PAGE_BYTES - _CELLS * 8:
+            self._bytes[_CELLS * 8 : _CELLS * 8 + len(note)] = note
+            self.cells[_NOTE_BYTES] = len(note)
+
+    def copy(self) -> bytes:
+        """The whole page."""
+        return bytes(self._bytes)
 
     def read(self) -> Progress:
         """Return the present task."""
@@ -88,6 +102,11 @@ def read_cells(cells: memoryview) -> Progress:
     fraction = parts / FRACTION_PARTS if of == position + 1 else None
     loading = cells[LOADING_STEP] if cells[LOADING] else None
     return Progress(serial, position, started_ns, loading, importing_ns, fraction)
+
+
+def read_note(page: bytes) -> bytes:
+    """The encoded `ProgramFiles` on a page; empty if there are none."""
+    return page[_CELLS * 8 :][: memoryview(page).cast("Q")[_NOTE_BYTES]]
 
 
 def report_progress(fraction: float) -> None:

@@ -10,18 +10,19 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import IO, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 import psutil
 
+from meshwit.files.live_output import STREAM_NAMES, OutputChunk, OutputCursor, ProgramFiles, read_chunk
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, frame
 from meshwit.peer.exec.messages import FromWorker, TaskFailure
 from meshwit.peer.exec.output_capture import STDERR_SUFFIX
 from meshwit.peer.exec.pipes import Piece, open_pipes
 from meshwit.peer.exec.process_trees import ProcessTrees
-from meshwit.peer.exec.progress_page import Progress, ProgressPage
+from meshwit.peer.exec.progress_page import Progress, ProgressPage, read_note
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.system import SYSTEM
 from meshwit.system.start_watch import StartWatch
@@ -136,6 +137,23 @@ class WorkerProcess:
             file.seek(start)
             return file.read(size)
         return b""
+
+    def read_output(self, cursor: OutputCursor | None) -> OutputChunk | None:
+        """Further output of its task; None if that has ended meanwhile."""
+        task, note = self.progress()[:2], self._read_note()
+        with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError), contextlib.ExitStack() as stack:
+            program = msgspec.msgpack.decode(note, type=ProgramFiles) if note else None
+            attempt = program.attempt if program else f"{self.pid}-{task[0]}-{task[1]}"
+            chunk = read_chunk(self._open_outputs(program, stack), attempt, cursor, program)
+            return chunk if (task, note) == (self.progress()[:2], self._read_note()) else None
+        return None
+
+    def _read_note(self) -> bytes:
+        return read_note(self.page.copy())
+
+    def _open_outputs(self, program: ProgramFiles | None, stack: contextlib.ExitStack) -> Sequence[IO[bytes]]:
+        paths = [Path(os.fsdecode(program.folder), name) for name in STREAM_NAMES] if program else self._output_paths
+        return [stack.enter_context(path.open("rb", buffering=0)) for path in paths if program or path.exists()]
 
     def kill(self, grace_s: float = GRACE_S) -> None:
         """End it and all processes that it started; ``on_exit`` follows."""

@@ -16,8 +16,10 @@ from meshwit import events
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
+from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.progress.job_feed import JobFeed
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.stream_leader import StreamLeader
 
 KEPT_MAX: Final = 32
 """Runs that are listed; the oldest that have ended go first."""
@@ -39,6 +41,8 @@ class ProgramRun:
         self.open: dict[str, RunningJob] = {}
         self.progress: dict[str, events.Progressed] = {}
         self.feed = JobFeed()
+        self.items = ItemLog()
+        self.kind = self.ticket.kind or ("each" if job.name == "Program.Execute" else "map")
         self.is_whole = True
         """False once only persistent events are kept; see `WHOLE_MAX`."""
 
@@ -47,6 +51,10 @@ class ProgramRun:
         self.open[job.id] = job
         self.is_whole = True
         job.shown = self.feed
+        leader = job.leader
+        assert isinstance(leader, StreamLeader)
+        self.items.adopt(leader.items)
+        leader.items = self.items
         if job.ticket is not None:
             job.ticket = msgspec.structs.replace(self.ticket, part_of=self.id)
         self.feed.log.drop_end()
@@ -58,6 +66,11 @@ class ProgramRun:
                     return
                 case events.JobStarted():
                     event = msgspec.structs.replace(event, job=self.name)
+                case events.Printed(item=int(index)):
+                    event = msgspec.structs.replace(event, item=leader.shown_number(index))
+                case events.ItemFailed(failure=failure) if failure.item is not None:
+                    failure = msgspec.structs.replace(failure, item=leader.shown_number(failure.item))
+                    event = msgspec.structs.replace(event, failure=failure)
                 case events.Progressed():
                     self.progress[job.id] = event
                 case events.Completed() | events.JobFailed() | events.Cancelled():
@@ -98,7 +111,7 @@ class ProgramRun:
             unverified=sum(progress.unverified for job, progress in self.progress.items() if job in self.open),
             leader=leader, submitter=leader, peers=dict(peers), program=True,
             submitter_id=self.ticket.device, title=self.ticket.title, priority=self.ticket.priority,
-            interactive=self.ticket.interactive,
+            interactive=self.ticket.interactive, kind=self.kind,
             has_tasks=any(each.done < each.total for job, each in self.progress.items() if job in self.open),
             waiting=max((each.waiting for each in self.open.values()), default=""),
         )  # fmt: skip
@@ -120,6 +133,7 @@ class ProgramRuns:
         for each in sorted(self._runs.values(), key=lambda each: each.ended_at)[:-WHOLE_MAX]:
             if not each.open and each.is_whole:
                 each.feed.log.shorten()
+                each.items = ItemLog.unpack(each.items.pack())
                 each.is_whole = False
         over = [key for key, each in self._runs.items() if not each.open]
         for key in over[: max(0, len(self._runs) - KEPT_MAX)]:
@@ -132,6 +146,10 @@ class ProgramRuns:
     def ended(self, id: str) -> ProgramRun | None:
         """The run with this id, if it is over."""
         return next((run for run in self._runs.values() if run.id == id and not run.open), None)
+
+    def items(self, id: str) -> ItemLog | None:
+        """The items of the run that has this id, or an open stream with it."""
+        return next((run.items for run in self._runs.values() if id == run.id or id in run.open), None)
 
     def streams(self, id: str) -> list[str]:
         """A run's open streams; the id itself if it is not a run."""

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from meshwit import events
+from meshwit.lang.argument_texts import FRAME_LABELS
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
@@ -20,14 +21,17 @@ from meshwit.model.activity_warnings import WARNINGS_MAX
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.outcome import JobState, TaskFault
-from meshwit.peer.leader.effects import Effect, EmitEvent
+from meshwit.peer.leader.effects import BlameDevice, Effect, EmitEvent
+from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.verification.verifier import ResultVerifier
 from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.items import ItemAction, ItemView
 from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.stream_needs import SKIPPED_BY
 from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
 
 LATE_S = 0.5
@@ -49,6 +53,7 @@ class Leader(abc.ABC):
         trace: texts that `Trace` wrote.
         stepped_down: another peer leads now, and there are no effects any more.
         journal_effects: hands out what is to be recorded.
+        items: lists its items for people.
     """
 
     def __init__(
@@ -71,7 +76,11 @@ class Leader(abc.ABC):
         self._started = 0.0
         self._effects: list[Effect] = []
         self.journal_effects = JournalEffects(self._effects, on=replicated)
-        self._dispatcher = Dispatcher(self._effects, owners or {}, self.journal_effects, self._give_up)
+        self._dispatcher = Dispatcher(self._effects, owners or {}, self.journal_effects, self._abandon)
+        self.parameters: dict[str, str] = {}
+        self.items = ItemLog()
+        self._dispatcher.on_open = lambda step: self.items.open(step, self.names, self.parameters.get(FRAME_LABELS, ""))
+        self._dispatcher.on_close = lambda step: self.items.close(step)
         self.verifier = ResultVerifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
             self._dispatcher.joined(worker, 0.0)
@@ -151,6 +160,7 @@ class Leader(abc.ABC):
     ) -> None:
         for text, stderr in zip(split_streams(output), (False, True), strict=True):
             if text:
+                self.items.printed(step, item, text)
                 self._notify(
                     events.Printed(
                         at=self.elapsed(now), activity=step.activity, item=None if step.single else item, worker=worker,
@@ -196,6 +206,11 @@ class Leader(abc.ABC):
         if self.timeline is not None and numbers and peer not in step.lenders:
             useful = numbers if recorded.fresh is numbers else {*recorded.fresh, *recorded.retried, *recorded.final}
             self.timeline.ran((name, worker), step.activity, numbers, seconds, useful, faults, at)
+        self.items.finished(step, recorded.fresh, name, numbers, seconds)
+        self._effects += [BlameDevice(other, step.activity, error) for other, error in recorded.barred.items()]
+        if recorded.final:
+            final = {item: faults[item] for item in recorded.final}
+            self.items.failed(step, final, dict(zip(numbers, seconds, strict=False)))
         self._recorded(step, recorded, faults, peer, now)
         return self._after(now)
 
@@ -231,6 +246,28 @@ class Leader(abc.ABC):
         return running if running is not None and peer in running.given_to else None
 
     # --- steering ----------------------------------------------------------------------------------------------
+
+    def steer_item(self, number: int, item: ItemView, action: ItemAction, by: str, now: float) -> list[Effect]:
+        """Requeue or skip an item of a step for the named device, if that is still possible."""
+        step = self._dispatcher.steps.get(number)
+        found = self.items.find(item.number, item.step, action, now)
+        if step is None or not any(other.step == number and not other.refusal for other in found):
+            return []
+        if action == "skip":
+            fault = TaskFault("skipped", SKIPPED_BY + by, peer=item.device)
+            effects = step.fail([item.index], fault, now)
+            self.items.failed(step, {item.index: fault}, {} if item.seconds is None else {item.index: item.seconds})
+            self._recorded(step, StepOutcomes([], [], [item.index], effects), {item.index: fault}, PeerId(""), now)
+        else:
+            self._dispatcher.carry_out(step, step.scheduler.requeue(item.index, step.lenders.keys(), now), now)
+            text = f"requeued by {by}\n"
+            index = None if step.single else item.index
+            self._notify(events.Printed(step.activity, index, -1, text, item.device, stderr=True, at=self.elapsed(now)))
+        return self._after(now)
+
+    def _abandon(self, step: StepRun, faults: dict[int, TaskFault]) -> None:
+        self.items.failed(step, faults, {})
+        self._give_up(step, faults)
 
     def pause(self, now: float) -> list[Effect]:
         """Start no new tasks until `resume`; running ones end."""
@@ -325,6 +362,7 @@ class Leader(abc.ABC):
         self._notify(events.JobStarted(at=self.elapsed(now), job=job, workers=slots))
 
     def _notify(self, event: events.JobEvent) -> None:
+        self.items.note_event(event)
         self._effects.append(EmitEvent(event))
 
     def _name_of(self, peer: PeerId) -> str:

@@ -199,10 +199,19 @@ class JobEnded(msgspec.Struct, frozen=True):
     """Handle the end of the job, which has its outcome."""
 
 
+class BlameDevice(msgspec.Struct, frozen=True):
+    """Make known that a device has failed items which another one then finished."""
+
+    peer: PeerId
+    activity: str
+    error: str
+    count: int = 1
+
+
 RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
 Effect: TypeAlias = (
     PrepareStep | Assign | SendToWorker | StepOver | RunInline | EmitEvent | DeliverOutcomes | JobEnded | RecordEffect
-    | ReleaseResults | CreditLender | BlockLender
+    | ReleaseResults | CreditLender | BlockLender | BlameDevice
 )  # fmt: skip
 
 

@@ -25,6 +25,7 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.leader.effects import (
+    BlameDevice,
     BlockLender,
     CreditLender,
     DeliverOutcomes,
@@ -135,6 +136,8 @@ class LeaderService:
         self.on_borrowing: Callable[[RunningJob], None] = lambda _: None
         """Called with a job that may borrow, when it starts here, uses further activities, or ends."""
         self.on_verdict: Callable[[CreditLender | BlockLender], None] = lambda _: None
+        self.on_blame: Callable[[BlameDevice], None] = lambda _: None
+        self.on_step_over: Callable[[StepOver], None] = lambda _: None
         self.owners = owners
         self.blobs: BlobSource | None = None
         """Stores the files of tasks; None in simulations, whose jobs have no folder."""
@@ -341,6 +344,10 @@ class LeaderService:
         for job in list(self.jobs):
             self.perform(job, job.leader.heard(peer, self._loop.time()))
 
+    def count_in_transit(self, peer: PeerId) -> int:
+        """The reports of a worker whose files have not arrived yet."""
+        return self._reports.in_transit[peer]
+
     def reported(self, peer: PeerId, message: ToLeader, buffers: Sequence[Buffer]) -> None:
         """Handle a worker's message."""
         self._reports.received(peer, message, buffers)
@@ -372,6 +379,9 @@ class LeaderService:
                     self._steps.pop(step, None)
                     self._forget(step)
                     learn_from_step(self._codec, effect, self.speeds, self.lengths)
+                    self.on_step_over(effect)
+                case BlameDevice():
+                    self.on_blame(effect)
                 case RunInline() if (calls := calls + 1) > QUICK_CALLS_PER_TURN:
                     self._loop.call_soon(self._go_on, job, effect)
                 case RunInline():

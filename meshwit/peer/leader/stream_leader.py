@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from array import array
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -31,6 +32,7 @@ from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
 from meshwit.peer.leader.progress.step_progress import StepProgress
 from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.steps.eligibility import FOREIGN
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepOutcomes, StepRun
@@ -38,7 +40,7 @@ from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.software import ControllerVersion
-from meshwit.peer.protocol.stream_needs import StreamReport
+from meshwit.peer.protocol.stream_needs import ItemLabel, StreamReport
 
 IN_FLIGHT_MAX: Final = 8192
 STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)
@@ -46,11 +48,6 @@ STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1
 REPORT_INTERVAL_S: Final = 0.1
 NEXT_ITEMS_S: Final = 0.5
 """Time for the caller to send more items, before an idle stream releases the results of lenders."""
-FOREIGN: Final = (
-    "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
-    "--sandbox` there, or `meshwit up --allow-pickle` on both devices, lets it run your code"
-)
-"""Explains why another user's device gets no pickled calls, and what the owners can do."""
 EXCLUDED_SHOWN_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
@@ -118,6 +115,7 @@ class StreamLeader(Leader):
         self.direct = 0
         """Number of calls that tasks served directly, bypassing this leader."""
         self._closed = False
+        self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = 0
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
@@ -175,10 +173,25 @@ class StreamLeader(Leader):
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
             self._expected, self._failed, self._uncounted = report.total, report.failed, max(0, report.uncounted)
+            self._label(report.labels)
+            for label, error in report.errors:
+                self.items.overrule(label, error)
             for note in report.notes:
                 self._notify(events.Traced(at=now - self._started, text=note, line=0))
             self._report_soon(now)
         return self._take_effects()
+
+    def _label(self, labels: Mapping[int, ItemLabel]) -> None:
+        numbers = self._shown_numbers
+        self.items.label(self._step, labels)
+        numbers.extend(range(len(numbers), self._step.total + len(self._queue)) if labels else ())
+        for index, label in labels.items():
+            if label.step and 0 <= index < len(numbers) and 0 <= label.number < 2**63:
+                numbers[index] = label.number
+
+    def shown_number(self, index: int) -> int:
+        """The number by which the caller knows an item: that of a run, or the position in a map."""
+        return self._shown_numbers[index] if 0 <= index < len(self._shown_numbers) else index
 
     def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
         """Show the caller how a worker's environment progresses."""

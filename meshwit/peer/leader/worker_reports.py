@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias, assert_never
 
@@ -83,6 +84,8 @@ class WorkerReports:
         self._perform = perform
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
+        self.in_transit: Counter[PeerId] = Counter()
+        """Reports whose blobs are being fetched, by worker."""
         self._told: dict[PeerId, tuple[float, list[TaskProgress]]] = {}
 
     def remote_lanes(self) -> Iterator[Lane]:
@@ -140,7 +143,11 @@ class WorkerReports:
 
     async def _take_with_blobs(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer]) -> None:
         """Accept results once their blobs are local, so that the worker may leave."""
-        reason = await self._fetch(report.blobs, [peer])
+        self.in_transit[peer] += 1
+        try:
+            reason = await self._fetch(report.blobs, [peer])
+        finally:
+            self.in_transit -= Counter([peer])
         if reason and peer not in self._workers and not is_outsider(peer):
             return  # it is gone, and its items run elsewhere
         if not reason:

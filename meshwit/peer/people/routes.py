@@ -7,6 +7,7 @@ from starlette.routing import BaseRoute
 
 from meshwit.peer.control.json_routes import get_route, job_route, post_route
 from meshwit.peer.control.views import DeviceLimits, JobEdit, PersonChange, UsageQuery
+from meshwit.peer.items.mesh_items import MeshItems
 from meshwit.peer.people.device_limits import OwnerLimits
 from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.queue.queued_jobs import QueuedJobs
@@ -30,6 +31,7 @@ def people_routes(people: PeopleService, jobs: QueuedJobs, limits: OwnerLimits) 
         post_route("people/remove", _Person, PeopleService.remove, lambda asked: people.remove(asked.name)),
         get_route("queue", QueuedJobs.queue, jobs.queue),
         job_route("edit", JobEdit, QueuedJobs.edit, jobs.edit),
+        *MeshItems(jobs.engine, jobs).routes,
         post_route("usage", UsageQuery, WorkMonitor.usage, jobs.monitor.usage),
         get_route("devices", OwnerLimits.views, limits.views),
         post_route("devices/set", _Device, OwnerLimits.change, lambda asked: limits.change(asked.name, asked.limits)),

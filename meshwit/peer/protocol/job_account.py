@@ -23,7 +23,7 @@ class StepAccount(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JobAccount(msgspec.Struct, frozen=True, array_like=True):
-    """A job's work summary. Stored ones may have a ninth field, a list of strings, which is ignored.
+    """A job's work summary.
 
     Attributes:
         done, total: item counts of its Grid steps.
@@ -31,6 +31,8 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
         lines: the explanation of the whole job.
         events: the latest incidents, each encoded separately.
         failed: `done` items without a result.
+        unused: some stored ones have it.
+        items: see `ItemLog.pack`.
     """
 
     done: int = 0
@@ -41,6 +43,8 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
     timeline: TimelineRecord | None = None
     events: list[bytes] = []
     failed: int = 0
+    unused: tuple[str, ...] = ()
+    items: bytes = b""
 
     @property
     def listed(self) -> JobAccount:

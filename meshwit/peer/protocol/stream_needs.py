@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final, NamedTuple
+
 import msgspec
 
 from meshwit.bench.durations import parse_duration
@@ -12,6 +14,17 @@ from meshwit.bench.resources import (
     parse_resources,
 )
 from meshwit.model.job_options import JobOptions
+
+SKIPPED_BY: Final = "skipped by "
+"""Starts the error of an item that a person has skipped."""
+
+
+class ItemLabel(NamedTuple):
+    """What a caller calls an item; see `ItemView`. The leader numbers those of step 0."""
+
+    step: int
+    number: int
+    text: str
 
 
 class StreamNeeds(msgspec.Struct, frozen=True):
@@ -38,12 +51,16 @@ class StreamReport(msgspec.Struct, frozen=True):
         failed: the number of items whose result it counts as a failure.
         notes: new lines for the log.
         uncounted: the number of results that are no progress, such as attempts that are repeated.
+        labels: of the items that are sent with it, by their numbers in the stream.
+        errors: further items that it counts as failures.
     """
 
     total: int = 0
     failed: int = 0
     notes: tuple[str, ...] = ()
     uncounted: int = 0
+    labels: dict[int, ItemLabel] = {}
+    errors: tuple[tuple[ItemLabel, str], ...] = ()
 
 
 def parse_needs(options: JobOptions) -> StreamNeeds | None:

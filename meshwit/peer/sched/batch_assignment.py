@@ -114,7 +114,7 @@ class BatchAssignment:
 
     def give(self, holder: Holder, items: Sequence[int], work: float, reason: Reason, now: float) -> Assign:
         """Assign these items to a peer, as a batch; they are no longer pending."""
-        if self._ledger.primary_of(items[0]) >= 0 and reason is not Reason.ELSEWHERE:
+        if self._ledger.primary_of(items[0]) >= 0 and reason not in (Reason.ELSEWHERE, Reason.REQUEUED):
             reason = Reason.AGAIN
         batch = self.book(holder, items, work, reason, now)
         if self._near is not None:

@@ -31,6 +31,8 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
             stay with stragglers.
         waste_max: work of losing runs, as a share of the step's work. Too low: stragglers stay. Too high: wasted
             energy.
+        overdue_min_s: no shorter task is overdue. Too low: starting a program counts as a hang. Too high: a job of
+            short tasks waits for a hung one.
         beats: peers send several heartbeats within `silence_min_s`, whatever they run, so that silence alone shows a
             frozen peer. False: only reports count, and the limit includes the length of their tasks and
             `first_report_s`.
@@ -53,6 +55,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
     delay_s: float = 0.003
     send_s: float = 0.0
     waste_max: float = 0.05
+    overdue_min_s: float = float("inf")
     beats: bool = False
     silence_min_s: float = 0.5
     silence_factor: float = 4.0

@@ -27,11 +27,11 @@ from meshwit.peer.sched.batch_assignment import BatchAssignment
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality, GroupedPending, MovingForecast
-from meshwit.peer.sched.effects import Assign, Effect, Share, StepDone, TakeBack
+from meshwit.peer.sched.effects import Assign, Drop, Effect, Share, StepDone, TakeBack
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.initial_shares import opening, shares
 from meshwit.peer.sched.item_reports import ItemReports
-from meshwit.peer.sched.ledger import Holder, ItemState, Reason, StepLedger
+from meshwit.peer.sched.ledger import GivenBatch, Holder, ItemState, Reason, StepLedger
 from meshwit.peer.sched.locality_choice import LocalityChoice, take_local_batches
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import ObservedPace, RateModel, RatePrior
@@ -61,6 +61,7 @@ _WORDS: Final = {
     Reason.LEARNING: "the first items go to all peers, to measure how long they take",
     Reason.ELSEWHERE: "the item failed on another peer, and is tried here before it counts as failed",
     Reason.REPEATED: "a lender had it, and its result is verified or replaced here",
+    Reason.REQUEUED: "a person requeued it",
     Reason.ADOPTED: "it already had the item when this leader took over",
 }
 
@@ -280,6 +281,7 @@ class GridScheduler:
             index = {item: place for place, item in enumerate(items)}
             taken = [seconds[index[item]] for item in fresh]
         if fresh:
+            self._stragglers.longest_s = max(self._stragglers.longest_s, max(taken, default=0.0))
             self._rates.observe(holder.rate, taken, self._pending.works_of(fresh))
         return effects + self._after(holder, now)
 
@@ -311,15 +313,34 @@ class GridScheduler:
         self._reports.put_back(holder, items, now)
         effects: list[Effect] = []
         for item in items:
-            others = [each for each in self._forecast.working() if each.peer not in unfit(item)]
-            if others and self.ledger.states[item] == ItemState.PENDING:
-                other = min(others, key=lambda each: each.held_work * self._forecast.pace_s(each) / each.slots)
-                self._pending.remove(item)
-                work = self._pending.work_of((item,))
-                given = self._assignment.give(other, [item], work, Reason.ELSEWHERE, now)
-                self.ledger.batches[given.batch].asked = True  # it stays there: its first peer may be free
-                effects.append(given)
+            effects += self._give_to_other(item, unfit(item), Reason.ELSEWHERE, now)
         return effects + self._after(holder, now)
+
+    def requeue(self, item: int, unfit: Set[PeerId], now: float) -> list[Effect]:
+        """Stop all attempts at an item, and give it to another peer if one is fit."""
+        if self._done or self.ledger.states[item] != ItemState.HELD:
+            return []
+        holders = [holder for holder in self._holders.values() if self.ledger.run_of(item, holder.peer)]
+        for holder in holders:
+            self._reports.put_back(holder, [item], now)
+        effects: list[Effect] = [Drop(holder.peer, [item]) for holder in holders]
+        effects += self._give_to_other(item, unfit | {holder.peer for holder in holders}, Reason.REQUEUED, now)
+        return effects + self._everyone(now)
+
+    def _give_to_other(self, item: int, unfit: Set[PeerId], reason: Reason, now: float) -> list[Effect]:
+        others = [each for each in self._forecast.working() if each.peer not in unfit]
+        if not others or self.ledger.states[item] != ItemState.PENDING:
+            return []
+        other = min(others, key=lambda each: each.held_work * self._forecast.pace_s(each) / each.slots)
+        self._pending.remove(item)
+        given = self._assignment.give(other, [item], self._pending.work_of((item,)), reason, now)
+        # A failed item stays there, since its first peer may be free. So does a requeued one that can start at once.
+        self.ledger.batches[given.batch].asked = reason is Reason.ELSEWHERE or len(other.running) < other.slots
+        return [given]
+
+    def is_overdue(self, batch: GivenBatch, now: float) -> bool:
+        """See `Stragglers.is_overdue`."""
+        return self._stragglers.is_overdue(batch, now)
 
     def room_for_repeats(self, unfit: Collection[PeerId], avoided: Collection[PeerId]) -> tuple[PeerId, int] | None:
         """The peer that should `repeat` items next, and how many; None while all have enough waiting."""

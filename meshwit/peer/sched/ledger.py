@@ -45,6 +45,7 @@ class Reason(IntEnum):
     ADOPTED = 10
     ELSEWHERE = 11
     REPEATED = 12
+    REQUEUED = 13
 
 
 class GivenBatch:
@@ -282,6 +283,8 @@ class StepLedger:
     def is_only_at(self, item: int, peer: PeerId) -> bool:
         """True if an item was last given to this peer, and never while it was running."""
         given = self.given(item) if item >= 0 and item not in self.abandoned else []
+        if given and self.states[item] == ItemState.ASIDE:
+            return False
         was_copied = any(self.batch_reason[each] in (Reason.DUPLICATE, Reason.MOVED) for each in given)
         return bool(given) and not was_copied and self.peers[self.batch_peer[given[-1]]] == peer
 

@@ -16,6 +16,8 @@ silent peer.
   itself makes the long tail: without it the mean is 1.16 and the worst 1.9, not 4.3, for a mean waste of 6 %.
 - **Waste** is the work of losing runs. The waste so far plus the possible waste, which is the lesser run of each pair,
   stays below 5 % of the step's estimated work. Before it would exceed that, the lesser run of a pair is dropped.
+- **Overdue tasks.** In a small step, a single second run exceeds that limit. A task that takes several times as long as
+  every finished one may hang, so it gets a second run outside the limit.
 - **Silence.** A peer that is silent for much longer than its tasks should take is believed frozen: its items are
   pending again at once. If it wakes and finishes one first, that result counts.
 """
@@ -31,6 +33,8 @@ from meshwit.peer.sched.ledger import GivenBatch, Holder, ItemState, Reason, Ste
 
 LOST_S: Final = 30.0
 """Silence after which items with side effects run elsewhere, if the peer has not been declared dead before."""
+OVERDUE_FACTOR: Final = 3.0
+"""Lower repeats tasks that are merely long; higher waits longer for a hung one."""
 _OPENERS_MAX: Final = 16
 _FAILURES_MAX: Final = 4
 _MARGIN: Final = 0.05
@@ -45,6 +49,8 @@ class Stragglers:
     Attributes:
         wasted: work of losing runs, in units of work.
         total_work: work of the step.
+        longest_s: the duration of the longest finished task.
+        pairs: the second runs that count as waste, by number.
         once: nothing runs a second time: no duplicates, no moving, and items of a lost peer are set aside.
         has_side_effects: only the items of a lost peer run a second time.
     """
@@ -56,7 +62,7 @@ class Stragglers:
         self._forecast = forecast
         self._ledger = ledger
         self.wasted = 0.0
-        self.total_work = 0.0
+        self.total_work = self.longest_s = 0.0
         self.pairs: dict[int, GivenBatch] = {}
         self.asked: set[int] = set()
 
@@ -70,6 +76,13 @@ class Stragglers:
         )
 
     # --- take-back and duplicates -------------------------------------------------------------------------------
+
+    def is_overdue(self, batch: GivenBatch, now: float) -> bool:
+        """True if the running task of a batch takes much longer than expected, and than every finished one."""
+        forecast = self._forecast
+        usual_s = max(self.longest_s, batch.left_work / batch.left * forecast.pace_s(batch.owner))
+        limit_s = max(forecast.config.overdue_min_s, OVERDUE_FACTOR * usual_s)
+        return bool(forecast.rates.measured) and now - batch.since > limit_s
 
     def look(self, open_holders: list[Holder], now: float) -> list[Effect]:
         """Take back or duplicate items that would end too late, for peers with room, fastest first."""
@@ -170,16 +183,18 @@ class Stragglers:
         moving = forecast.moving_s(taker, self._ledger.unsettled_items(batch)) if forecast.moves else 0.0
         moving += batch.left * forecast.config.send_s
         sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
-        if sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
+        is_overdue = self.is_overdue(batch, now)
+        if not is_overdue and sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
             return []
         room = self._bound() - self.wasted - self.at_stake(now)
         lost = elapsed / owner_pace
-        if min(lost + length / owner_pace, length / pace) <= room:
+        if is_overdue or min(lost + length / owner_pace, length / pace) <= room:
             items = self._ledger.unsettled_items(batch)
             copy = self._ledger.give(taker, items, batch.left_work, Reason.DUPLICATE, moving + length, now)
             copy.ready_at = now + moving
             copy.twin, batch.twin = batch.number, copy.number
-            self.pairs[copy.number] = copy
+            if not is_overdue:
+                self.pairs[copy.number] = copy
             return [Assign(taker.peer, copy.number, items, duplicate=True)]
         if lost <= room and end - now > _MOVE_GAIN * (moving + length):
             return self._restart(taker, batch, moving, now)
@@ -219,7 +234,7 @@ class Stragglers:
     def lose(self, batch: GivenBatch, items: list[int], work: float, now: float, *, wasted: bool = True) -> None:
         """Drop items from one of two runs; the other is then the only one."""
         ledger = self._ledger
-        if wasted and len(items) == batch.left:
+        if wasted and len(items) == batch.left and (batch.number in self.pairs or batch.twin in self.pairs):
             twin = ledger.batches[batch.twin]  # equal work: the loser has done no more than the winner
             self.wasted += min(self.run_work(batch, now), self.run_work(twin, now))
         for item in items:

@@ -44,6 +44,7 @@ class SlotGrants:
 
     Attributes:
         resting: the owner lets the device do nothing for others.
+        holds_back: no task starts, not even of its own jobs, because the peer is about to stop.
         awaits_slots: a step is due slots that other tasks still occupy.
     """
 
@@ -52,7 +53,7 @@ class SlotGrants:
     ) -> None:
         self.slots = self._slots_max = slots
         self.memory_bytes = memory_bytes
-        self.resting = self.awaits_slots = False
+        self.resting = self.holds_back = self.awaits_slots = False
         self.policy = JobPolicy()
         self._me = me
         self._steps = steps
@@ -76,7 +77,7 @@ class SlotGrants:
         return self.resting and step.leader != self._me
 
     def _is_suspended(self, step: HostedStep) -> bool:
-        return step.awaits_environment or self.rests_for(step)
+        return self.holds_back or step.awaits_environment or self.rests_for(step)
 
     @property
     def free(self) -> int:

@@ -254,14 +254,21 @@ class WorkerService:
 
     # --- this device -------------------------------------------------------------------------------------------
 
-    def rest(self, resting: bool) -> None:
-        """Stop working for other peers, or start again. Sandboxed tasks have no side effects, so they end at once."""
+    def rest(self, resting: bool, *, finishes: bool = False) -> None:
+        """Stop working for other peers, or start again. Sandboxed tasks have no side effects, so they end at once,
+        unless the device `finishes` them."""
         self._perform(self.host.rest(resting, self._loop.time()))
         if resting:
             self.on_demand()
         for step in filter(None, map(self.host.hosted, list(self._sandboxed))):
-            if self.host.slot_grants.rests_for(step):
+            if self.host.slot_grants.rests_for(step) and not finishes:
                 self._interrupt(step)
+        self.feed()
+
+    def hold_back(self, holds_back: bool) -> None:
+        """Start no more tasks of any job, or start them again."""
+        self.host.slot_grants.holds_back = holds_back
+        self._perform(self.host.slot_grants.share(self._loop.time()))
         self.feed()
 
     def _interrupt(self, step: HostedStep) -> None:

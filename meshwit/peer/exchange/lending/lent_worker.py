@@ -131,9 +131,9 @@ class LentWorker(WorkerService):
         super().beat()
         self._preempt()
 
-    def rest(self, resting: bool) -> None:
+    def rest(self, resting: bool, *, finishes: bool = False) -> None:
         """Kill all tasks and return their items, or take work again."""
-        super().rest(resting)
+        super().rest(resting, finishes=finishes)
         self._preempt()
 
     def dismiss(self, is_welcome: Callable[[OutsideRoute], bool], reason: str = "has stopped lending") -> None:

@@ -13,13 +13,14 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 import msgspec
 
 from meshwit.events import Lane
+from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool
 
@@ -169,6 +170,12 @@ class PoolSet:
         if slot in self._dedicated:
             return self._dedicated[slot].pool.printed_by(0, start, size, stderr)
         return self.shared.printed_by(slot, start, size, stderr)
+
+    def read_output(self, steps: Container[int], item: int, cursor: OutputCursor | None) -> OutputChunk | None:
+        """As `WorkerPool.read_output`."""
+        pools = self.shared, *(each.pool for each in self._dedicated.values())
+        chunks = (pool.read_output(steps, item, cursor) for pool in pools if isinstance(pool, WorkerPool))
+        return next(filter(None, chunks), None)
 
     def item_of(self, pid: int) -> int | None:
         """As `WorkerPool.item_of`."""

@@ -11,6 +11,7 @@ import array
 import contextlib
 import math
 import os
+import stat
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from meshwit.bench.sizes import rough_size
+from meshwit.files.live_output import STREAM_NAMES, ProgramFiles
 from meshwit.peer.exec.batches import EncodedItems, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, start_sandboxed
 from meshwit.peer.exec.dedicated.sandbox_blobs import BlobGate
@@ -27,7 +29,7 @@ from meshwit.peer.exec.output_capture import STDERR_SUFFIX
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.pool_ledger import RunRecord
 from meshwit.peer.exec.process_start import StartedProcess
-from meshwit.peer.exec.progress_page import PAGE_BYTES, Progress, read_cells
+from meshwit.peer.exec.progress_page import PAGE_BYTES, Progress, read_cells, read_note
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.peer.exec.worker_process import CAPTURE_BYTES_MAX, DETAIL_BYTES_MAX, WorkerProcess
 from meshwit.system.sandbox.policy import Exceeded, is_within
@@ -58,6 +60,7 @@ class SandboxedProcess(WorkerProcess):
             policy = self._sandbox.policy_for(stack.enter_context(ProcessDirectory(store / SANDBOXES_FOLDER)))
             scratch, inputs = policy.scratch, str(policy.inputs)
             page, capture = scratch / "page", scratch / "printed"
+            self._scratch = scratch
             page.write_bytes(bytes(PAGE_BYTES))
             self._page_file, *self._outputs = (
                 stack.enter_context(each.open("a+b", buffering=0))
@@ -147,6 +150,17 @@ class SandboxedProcess(WorkerProcess):
         """As for any worker process."""
         return _read(self._outputs[stderr], start, size)
 
+    def _read_note(self) -> bytes:
+        return read_note(_read(self._page_file, 0, PAGE_BYTES).ljust(PAGE_BYTES, b"\0"))
+
+    def _open_outputs(self, program: ProgramFiles | None, stack: contextlib.ExitStack) -> Sequence[IO[bytes]]:
+        if program is None:
+            return self._outputs
+        if program.roots and len(program.roots[0]) < len(os.fsencode(self._scratch)):
+            raise ValueError("the copy is not in the sandbox")
+        folder = Path(os.fsdecode(program.folder))
+        return [stack.enter_context(open_beneath(self._scratch, folder / name)) for name in STREAM_NAMES]
+
     def kill(self, grace_s: float = 0.0) -> None:
         """Have the warden end the sandbox at once."""
         self._kill_hard()
@@ -204,3 +218,22 @@ class SandboxPool(WorkerPool):
         process.gate.provide([*self._step_blobs, *self._batch_blobs])
         process.gate.on_stored = self._on_stored
         return process
+
+
+def open_beneath(root: Path, file: Path) -> IO[bytes]:
+    """Open a regular file that a sandbox names, without leaving its folder. Raises OSError and ValueError."""
+    parts = file.relative_to(root).parts
+    if ".." in parts:
+        raise ValueError(f"{file} is not in {root}")
+    flags = os.O_RDONLY | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
+    descriptor = os.open(root, flags)
+    try:
+        for part in parts:
+            parent, descriptor = descriptor, os.open(part, flags, dir_fd=descriptor)
+            os.close(parent)
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
+            raise ValueError(f"{file} is not a file of the sandbox")
+        return os.fdopen(os.dup(descriptor), "rb", buffering=0)
+    finally:
+        os.close(descriptor)

@@ -31,6 +31,7 @@ from meshwit.peer.leader.effects import (
     WorkerReport,
 )
 from meshwit.peer.leader.file_sending import TaskFolder
+from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.pool import PackedOutcome, pack_outcome
 from meshwit.peer.leader.process.runtime import ScriptRuntime
@@ -159,6 +160,10 @@ class HostedLeader:
         """See `explanations.explain`."""
         return explain(self._leader, item)
 
+    def inspect_items(self, method: Callable[..., object], *arguments: Any) -> object:
+        """Call a method of the `ItemLog` whose last parameter is the time."""
+        return method(self._leader.items, *arguments, time.monotonic())
+
     def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""
         return self._leader.why_waiting()
@@ -184,6 +189,7 @@ class HostedLeader:
                 pack_outcome(self._runtime, -self._key, outcome_of(leader)), account_of(leader), leader.questions
             )
             leader.release()
+            leader.items = ItemLog()
             self._inline.clear()
         calls, self._timeline.calls = self._timeline.calls, []
         wants_turn = leader.wants_turn or bool(self._inline)

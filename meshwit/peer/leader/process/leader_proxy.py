@@ -13,7 +13,7 @@ import pickle
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Concatenate, Final, ParamSpec
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
@@ -25,6 +25,7 @@ from meshwit.lang.runtime.commands import Path
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.effects import Effect, EmitEvent, JobEnded, PrepareStep, SendToWorker, StepOver, WorkerReport
+from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.hosted_leader import REPORTED, LeaderReply, call_leader, create_leader
 from meshwit.peer.leader.process.pool import ScriptProcesses
@@ -38,6 +39,7 @@ from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
 
 P = ParamSpec("P")
+T = TypeVar("T")
 CANCEL_S: Final = 3.0
 """A script that is busy for longer after a cancellation ends without its partial results."""
 _log = logging.getLogger(__name__)
@@ -107,6 +109,7 @@ class LeaderProxy:
     held = _forward(JobLeader.held)
     intended = _forward(JobLeader.intended)
     begin_paused = _forward(JobLeader.begin_paused)
+    steer_item = _forward(JobLeader.steer_item)
     turn = _forward(JobLeader.turn)
     fail = _forward(JobLeader.fail)
 
@@ -195,6 +198,11 @@ class LeaderProxy:
             with contextlib.suppress(ScriptProcessError):
                 return list(await self._process.call(call_leader, self._key, "explain", item))
         return self.counted.explain(item)
+
+    async def inspect_items(self, method: Callable[..., T], *arguments: Any) -> T:
+        """See `HostedLeader.inspect_items`. Raises ScriptProcessError."""
+        found: T = await self._process.call(call_leader, self._key, "inspect_items", method, *arguments)
+        return found if self._leads else method(ItemLog.unpack(self.counted.items), *arguments, self._loop.time())
 
     async def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""

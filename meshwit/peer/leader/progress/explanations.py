@@ -52,7 +52,7 @@ def account_of(leader: JobLeader) -> JobAccount:
     accounts = [_step_account(place, step.doers, leader.names) for place, step in leader.explanations.items()]
     return msgspec.structs.replace(
         leader.counted, lines=explain(leader, None), steps=[each for each in accounts if each is not None],
-        timeline=timeline,
+        timeline=timeline, items=leader.items.pack(),
     )  # fmt: skip
 
 

@@ -9,7 +9,7 @@ for the previous leader.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol, assert_never
 
 import msgspec
@@ -86,6 +86,8 @@ class Dispatcher:
         self._activities: dict[int, Sequence[Activity]] = {}
         self._calls: Counter[PeerId] = Counter()
         """Open single calls by the peer that has them."""
+        self.on_open: Callable[[StepRun], None] = lambda _: None
+        self.on_close: Callable[[StepRun], None] = lambda _: None
         self.paused = False
         self.has_borrowed = False
         self._dropped_parties: set[str] = set()
@@ -175,6 +177,7 @@ class Dispatcher:
         """Start a step on these workers."""
         self.steps[step.number] = step
         self._activities[step.number] = activities
+        self.on_open(step)
         if step.fault is None:
             for worker in workers:
                 self._join(step, worker, now)
@@ -182,6 +185,7 @@ class Dispatcher:
 
     def close(self, step: StepRun, *, cancel: bool) -> None:
         """Drop a step, and notify its workers."""
+        self.on_close(step)
         del self.steps[step.number]
         if step.single:
             self._calls.subtract(step.workers.keys())

@@ -7,9 +7,11 @@ activities run only on the leader's device. `steps.ineligibility_messages` expla
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
 
 import msgspec
 
+from meshwit.bench.allowed_functions import RUNS_CODE
 from meshwit.bench.program_requirements import FINDS_PROGRAMS, conditions, undecided, with_program_names
 from meshwit.bench.requirements import NOTHING, Has, Requirement, parse_requirement
 from meshwit.bench.unmet_requirements import unmet_conditions
@@ -18,6 +20,12 @@ from meshwit.peer.leader.steps.step_settings import StepSettings, required
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.work_kinds import task_kinds, work_kind
 from meshwit.peer.protocol.software import ControllerVersion, unlike
+
+FOREIGN: Final = (
+    "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
+    "--sandbox` there, or `meshwit up --allow-pickle` on both devices, lets it run your code"
+)
+"""Explains why another user's device gets no programs or pickled calls, and what the owners can do."""
 
 
 def eligible_workers(
@@ -73,7 +81,9 @@ def _ineligibility_reason(
             if reason := unlike({owner.package: there}, {owner.package: owner.version}):
                 return reason
     if (offered := worker.offered) is not None and left_to_worker(worker, activities, settings) is None:
-        return " and ".join(unmet_conditions(settings.requires, offered))
+        unmet = unmet_conditions(settings.requires, offered)
+        is_foreign = f"lacks {RUNS_CODE}" in unmet and not (worker.own or worker.lender)
+        return FOREIGN if is_foreign else " and ".join(unmet)
     return ""
 
 

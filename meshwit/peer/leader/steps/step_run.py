@@ -8,7 +8,7 @@ sends it.
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import Any, Final
 
 import msgspec
@@ -41,7 +41,7 @@ LARGER_MEMORY_RATIO: Final = 1.05
 """Devices of one model report slightly different sizes; a task should not fail on each of them in turn."""
 LENGTHS_ITEMS_MAX: Final = 5_000
 """Item durations are recorded for the next run, unless the step has estimates or more items than this."""
-SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
+SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0, overdue_min_s=10.0)
 """Peers send heartbeats four times a second; a hiccup of a second costs less than a peer wrongly taken for frozen."""
 _BLOB: Final = lazy_pattern(r"<blob [^<>]*>")
 _NAMED_AMONG: Final = 10_000
@@ -236,6 +236,13 @@ class StepRun:
     def settled(self, number: int) -> bool:
         """True if an item has its outcome."""
         return number < len(self._settled) and bool(self._settled[number])
+
+    def list_unsettled(self) -> Iterator[int]:
+        """The items without an outcome, in order."""
+        number = -1
+        while (number := self._settled.find(0, number + 1)) >= 0:
+            yield number
+        yield from range(len(self._settled), len(self.items))
 
     def pending(self, number: int) -> bool:
         """True if the item exists, no peer has it, and it has no outcome."""

@@ -1,0 +1,30 @@
+"""`meshwit drain`: take a device out of service, or return it."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.client.device.local_peer import reach
+from meshwit.model.display_text import sanitize
+
+app = CommandLine()
+
+
+@app.command()
+def drain(
+    name: Annotated[str, Argument(metavar="[NAME]", help="The device; by default this one.")] = "",
+    end: Annotated[bool, Option("--end", help="Return it to service.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Let a device finish its running tasks and take no more from other devices, also after a restart.
+
+    Its owner or an admin may do this.
+    """
+    with errors_reported(as_json):
+        message = reach(home, on).client.call("devices/drain", str, {"name": name, "drained": not end})
+    print(json.dumps({"drained": not end, "message": message}) if as_json else sanitize(message))

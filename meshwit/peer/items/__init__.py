@@ -1,0 +1,1 @@
+"""Lists and steers the items of any job, from any device."""

@@ -1,0 +1,183 @@
+"""Items are listed, watched, requeued and skipped from another device; devices are drained."""
+
+from __future__ import annotations
+
+import json
+import sys
+
+import pytest
+
+from tests.jobs.item_requests import await_item, await_job, await_output, list_items
+from tests.mesh.devices import wait_for
+from tests.programs.hosts import Shell, separate_hosts
+
+pytestmark = pytest.mark.long
+STEERABLE = ["requeue", "skip"]
+WAIT = "gate=$(echo {gates}%$1 | tr % '\\057'); until [ -e $gate ]; do sleep 0.1; done"
+"""The path is spelled with %, because a program that names one outside its folder stays on the caller's device."""
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with separate_hosts(2, "--slots", "1") as made:
+        yield made
+
+
+class Scene:
+    """A folder on the first device. Its `./work N` waits until the gate N is open."""
+
+    def __init__(self, mesh, name):
+        work, (self.home, self.other) = mesh
+        self.shell, self.gates = Shell(work / name, self.home), work.parent / f"gates-{name}"
+        self.gates.mkdir()
+
+    def program(self, before, after):
+        file = self.shell.folder / "work"
+        file.write_text(f"#!/bin/sh\n{before}\n{WAIT.format(gates=str(self.gates).replace('/', '%'))}\n{after}\n")
+        file.chmod(0o755)
+
+    def open(self, *gates):
+        for gate in gates:
+            (self.gates / gate).touch()
+
+    def start(self, line):
+        return self.shell.start(f"{line} > {self.gates}.out")
+
+    def printed(self):
+        file = self.gates.with_suffix(".out")
+        return file.read_text() if file.exists() else ""
+
+    def requeue(self, job, number):
+        first = await_item(self.other, job, number, actions=STEERABLE)["device"]
+        self.other.tell("items", job, "--requeue", str(number))
+        await_item(self.other, job, number, state="running", device={"d0": "d1", "d1": "d0"}[first])
+
+
+@pytest.fixture
+def scene(mesh, tmp_path):
+    return Scene(mesh, tmp_path.name)
+
+
+@pytest.mark.parametrize("option", ["", "--detach"])
+def test_runs_of_each(scene, option):
+    scene.program('echo "start $1"; [ $1 = bad ] && exit 3', 'echo $1 > $1.txt; echo "end $1"')
+    scene.open("good")
+    process = scene.start(f"each {option} --title runs{option} --retries 2 ./work ::: good bad never slow")
+    job = await_job(scene.other, f"runs{option}")
+    await_output(scene.other, job, 3, "start never")
+    assert scene.other.tell("items", job, "--output", "3") == "start never\n"
+    scene.other.tell("items", job, "--skip", "3")
+    await_output(scene.other, job, 4, "start slow")
+    scene.requeue(job, 4)
+    follower = scene.shell.start(f"meshwit items {job} --output 4 --follow")
+    assert follower.stdout.readline() == "start slow\n"
+    scene.open("slow", "never")
+    assert scene.shell.finish(follower).stdout == "end slow\n"
+    scene.shell.finish(process, 0 if option else 2)
+    wait_for(lambda: (view := scene.home.job(job))["state"] == "completed" and not view["undelivered"], "the end")
+    items = json.loads(scene.other.tell("items", job, "--json"))["items"]
+    assert sorted((item["number"], item["input"], item["state"], item["exit_code"]) for item in items) == [
+        (1, "good", "done", 0),
+        (2, "bad", "failed", 3),
+        (3, "never", "skipped", None),
+        (4, "slow", "done", 0),
+    ]
+    assert all(item["device"] in ("d0", "d1") and item["seconds"] is not None for item in items)
+    assert scene.other.tell("items", job).splitlines()[1].split()[:2] == ["2", "failed"]
+    assert set(scene.shell.files()) == {"work", "good.txt", "slow.txt"}
+    assert "start bad" in scene.other.tell("items", job, "--output", "2")
+
+
+def test_items_of_a_script(scene):
+    scene.program('echo "start $1"', 'echo "end $1"')
+    (scene.shell.folder / "steps.wit").write_text("""Job:Steps() {
+        MapCollection:first = Grid.ForEach(name in ["a", "b"], ProcessingOptions(OnError: "Skip"))
+            => Program.Run("./work {}", name);
+        MapCollection:second = Grid.ForEach(name in ["c"]) => Program.Run("./work {}", name);
+    }""")
+    scene.open("a")
+    process = scene.start("meshwit run steps.wit")
+    job = await_job(scene.other, "Steps")
+    await_output(scene.other, job, 1, "start b")
+    scene.requeue(job, 1)
+    scene.other.tell("items", job, "--skip", "1")
+    await_output(scene.other, job, 0, "start c")
+    assert "needs its result" in scene.other.run("items", job, "--skip", "0").stderr
+    scene.open("b", "c")
+    scene.shell.finish(process, None)
+    assert await_item(scene.other, job, 1, state="skipped")["input"] == "b"
+    assert "--step" in scene.other.run("items", job, "--output", "0").stderr
+    assert scene.other.tell("items", job, "--output", "0", "--step", "2") == "start c\nend c\n"
+    scene.home.tell("items", job, "--requeue", "1")
+    await_item(scene.other, job, 1, state="done", exit_code=0)
+
+
+def test_calls_of_a_python_map(scene):
+    (scene.shell.folder / "calls.py").write_text("""
+import time, meshwit
+def work(name):
+    print("start", name)
+    if name == "bad":
+        raise ValueError("no such sample")
+    time.sleep(600 * (name == "never"))
+try:
+    list(meshwit.map(work, ["good", "never", "bad"]))
+except meshwit.TaskError as error:
+    print(error)
+""")
+    process = scene.start(f"{sys.executable} calls.py")
+    job = await_job(scene.other, "calls.py")
+    await_output(scene.other, job, 1, "start never")
+    scene.requeue(job, 1)
+    assert "no such sample" in await_item(scene.other, job, 2, state="failed", input="work('bad')")["error"]
+    scene.other.tell("items", job, "--skip", "1")
+    scene.shell.finish(process)
+    assert "skipped by d1" in scene.printed()
+    assert [item["state"] for _, item in sorted(list_items(scene.other, job).items())] == ["done", "skipped", "failed"]
+
+
+@pytest.mark.parametrize(
+    ("options", "early"),
+    [("-u", "{0}\nhalf"), ("--here -u", "{0}\nhalf"), ("--linebuffer --tag", "a\t{0}\n"), ("--lb -k", "{0}\n")],
+)
+def test_live_output_is_that_of_gnu_parallel(scene, options, early):
+    scene.program("pwd; printf half", 'echo " line"')
+    process = scene.start(f"each {options} -j1 ./work ::: a b")
+    wait_for(lambda: scene.printed() == early.format(scene.shell.folder), "the first lines")
+    scene.open("a", "b")
+    scene.shell.finish(process)
+    assert scene.printed() == scene.shell(f"parallel {options.removeprefix('--here')} -j1 ./work ::: a b").stdout
+
+
+@pytest.mark.parametrize(("first_line", "code"), [("same", 0), ("$$", 255)])
+def test_a_repeated_run_prints_no_line_twice_or_fails(scene, first_line, code):
+    scene.program(f"echo {first_line}", "echo end")
+    process = scene.start(f"each --title again{code} --linebuffer ./work ::: a")
+    job = await_job(scene.other, f"again{code}")
+    wait_for(scene.printed, "the first line")
+    scene.requeue(job, 1)
+    await_output(scene.other, job, 1, "\n")
+    scene.open("a")
+    ended = scene.shell.finish(process, code)
+    assert "discarded attempt" in ended.stderr if code else scene.printed() == "same\nend\n"
+
+
+def test_a_drained_device_gets_no_runs(scene):
+    scene.home.tell("drain", "d1")
+    wait_for(lambda: scene.home.peers()["d1"]["resting"], "the drain")
+    assert "6 on d0" in scene.shell("each sleep 0.{} ::: 1 2 3 4 5 6").stderr
+    scene.other.tell("drain", "--end")
+    assert "1 on d1" in scene.shell("each --requires 'not home' echo ::: 1").stderr
+
+
+def test_down_can_finish_the_running_task(scene):
+    """The last test, since it stops a peer."""
+    scene.program("echo start", "head -c 30000000 /dev/zero > $1.bin")
+    process = scene.start("each --title last --requires 'not home' ./work ::: a")
+    await_output(scene.home, await_job(scene.home, "last"), 1, "start")
+    down = Shell(scene.gates, scene.other).start("meshwit down --drain")
+    assert "1 task" in down.stderr.readline()
+    scene.open("a")
+    scene.shell.finish(down)
+    assert "1 on d1" in scene.shell.finish(process).stderr
+    assert (scene.shell.folder / "a.bin").stat().st_size == 30_000_000
