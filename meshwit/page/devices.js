@@ -104,7 +104,6 @@ export function devices(redraw, shared) {
 
   function device(peer) {
     const isHere = HERE.includes(peer.state);
-    const busy = peer.slots - peer.free_slots;
     return h(
       'li',
       { key: peer.id },
@@ -119,9 +118,7 @@ export function devices(redraw, shared) {
         'p',
         null,
         isHere
-          ? busy > 0
-            ? `${number(busy)} of ${count(peer.slots, 'slot')} in use`
-            : 'Idle'
+          ? activity(peer)
           : `${peer.state === 'left' ? 'Stopped' : 'Offline'}, last seen ${duration(peer.seen_s ?? 0)} ago`,
       ),
       isHere ? work(peer) : null,
@@ -148,7 +145,7 @@ export function devices(redraw, shared) {
             ),
           )
         : null,
-      peer.note ? h(isResting(peer) ? 'p.quiet' : 'p.note', null, peer.note) : null,
+      peer.note ? h(peer.resting && !peer.failures ? 'p.quiet' : 'p.note', null, peer.note) : null,
       h('p.actions', null, steering(peer, isHere)),
     );
   }
@@ -193,10 +190,14 @@ export function devices(redraw, shared) {
         ? button('Resume work', () => rest(peer, 0), { redraw, owns: true })
         : button('Pause for 1 hour', () => rest(peer, 3600), { redraw, owns: true }),
     ];
-    if (peer.me) return limits;
+    const drain = () => ask('devices/drain', { name: peer.id, drained: !peer.drained });
+    const service =
+      peer.may_drain && button(peer.drained ? 'Return to service' : 'Drain', drain, { redraw, owns: true });
+    if (peer.me) return [limits, service];
     const question = `Remove ${peer.name} from the mesh? It can only rejoin as a new device.`;
     return [
       isHere && peer.own ? limits : null,
+      service,
       isHere ? null : button('Forget', () => ask('forget', { name: peer.id }), { redraw, owns: true }),
       button('Remove', () => ask('expel', { name: peer.id }), { redraw, question, owns: true }),
     ];
@@ -207,6 +208,12 @@ export function devices(redraw, shared) {
 
 /** True if the device is paused. Matches the note that `meshwit rest` sets, in current and older releases. */
 const isResting = (peer) => /(reserved for|left to) its owner/.test(peer.note);
+
+function activity(peer) {
+  if (peer.resting || peer.drained) return 'Not taking work';
+  const busy = peer.slots - peer.free_slots;
+  return busy > 0 ? `${number(busy)} of ${count(peer.slots, 'slot')} in use` : 'Idle';
+}
 
 function facts(peer) {
   const power =

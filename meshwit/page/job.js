@@ -4,9 +4,23 @@ import { h } from './elements.js';
 import { borrowed } from './exchange.js';
 import { save } from './export.js';
 import { byFrame, frameLabels } from './frames.js';
+import { items } from './items.js';
 import { JobStory } from './job_story.js';
+import { capitalized, fileOf, hasOwnScript, nounOf, numberOf, worded } from './kinds.js';
 import { output } from './output.js';
-import { button, doers, progress, seen, state, steer, tell, titleOf, waitingText } from './parts.js';
+import {
+  button,
+  deliveryText,
+  doers,
+  isOverdue,
+  progress,
+  seen,
+  state,
+  steer,
+  tell,
+  titleOf,
+  waitingText,
+} from './parts.js';
 import { ask, every, follow, may } from './peer.js';
 import { sheet, values } from './results.js';
 import { shares } from './shares.js';
@@ -22,7 +36,20 @@ export function job(redraw, shared, id, place) {
   const linked = { place: Number(place) };
   const attempts = new Map();
   let labels = null;
-  let story = new JobStory();
+  const names = {
+    hasOwnScript: () => hasOwnScript(view),
+    hasTimeline: () =>
+      view !== null &&
+      !view.program &&
+      (LIVES.includes(view.state) || (ENDS.includes(view.state) && view.elapsed_s > 0)),
+    noun: () => nounOf(view),
+    number: (index) => numberOf(view, labels, index),
+    item: (index) => `${nounOf(view)} ${names.number(index)}`,
+    activity: (name) => (hasOwnScript(view) ? name : ''),
+    line: (line) => (line && hasOwnScript(view) ? `line ${line}` : ''),
+    worded: (text) => worded(view, text),
+  };
+  let story = new JobStory(names);
   let view = null;
   let isMissing = false;
   let script = null;
@@ -31,8 +58,9 @@ export function job(redraw, shared, id, place) {
   let stopEvents = () => {};
   let isFollowed = false;
   const began = () => (LIVES.includes(view.state) ? now() - view.elapsed_s : view.started);
-  const printed = output(redraw, id);
-  const lanes = timeline(redraw, id, began, () => view !== null && ENDS.includes(view.state), attempts);
+  const printed = output(redraw, id, names);
+  const listed = items(redraw, id, () => view);
+  const lanes = timeline(redraw, id, began, () => view !== null && ENDS.includes(view.state), attempts, names);
 
   const look = async () => {
     const found = await ask('find', { like: id });
@@ -42,7 +70,8 @@ export function job(redraw, shared, id, place) {
     isMissing = view === null;
     redraw();
     if (!view) return;
-    if (!isFollowed && view.state !== 'scheduled') listen();
+    const isToFollow = () => !isFollowed && view.state !== 'scheduled';
+    if (isToFollow() && view.kind !== 'render') listen();
     if (view.state === 'failed' || (view.state === 'completed' && view.failed)) seen(id);
     if (LIVES.includes(view.state)) script ??= await ask(`jobs/${encodeURIComponent(id)}/script`);
     else if (results === null && ENDS.includes(view.state)) {
@@ -50,6 +79,7 @@ export function job(redraw, shared, id, place) {
       script = results.script;
     }
     labels ??= frameLabels(script);
+    if (isToFollow()) listen(); // the events of a render need the numbers of its frames
     redraw();
   };
   const stopLooking = every(1500, look);
@@ -69,7 +99,7 @@ export function job(redraw, shared, id, place) {
   /** Resets the view after an ended job was resumed. */
   function forget() {
     results = null;
-    story = new JobStory();
+    story = new JobStory(names);
     isFollowed = false;
     stopEvents();
   }
@@ -117,7 +147,7 @@ export function job(redraw, shared, id, place) {
   function actions() {
     const again = labels
       ? act('Render all again', 'resume', { items: labels.map((_, item) => item) })
-      : script?.text && !('frameLabels' in script.parameters)
+      : hasOwnScript(view) && script?.text && !('frameLabels' in script.parameters)
         ? button('Run again', repeat)
         : null;
     const title = button('Rename', rename, { redraw, refusal: refusal() });
@@ -132,13 +162,14 @@ export function job(redraw, shared, id, place) {
     );
     const keep = button('Export report', () => save(`${view.name} ${id}`), { steers: false });
     const notify = button('Notify me', () => notifyAtEnd(view), { steers: false });
+    if (view.program && !LIVES.includes(view.state)) return [keep];
     switch (view.state) {
       case 'running':
         return [notify, title, act('Pause', 'pause'), cancel];
       case 'scheduled':
         return [title, act('Start now', 'resume'), cancel];
       case 'cancelled':
-        return [view.program ? null : act('Continue', 'resume', {}, { kind: 'strong' }), again, keep];
+        return [act('Continue', 'resume', {}, { kind: 'strong' }), again, keep];
       case 'paused':
         return [act('Resume', 'resume', {}, { kind: 'strong' }), cancel];
       case 'held':
@@ -150,11 +181,7 @@ export function job(redraw, shared, id, place) {
       case 'failed':
         return [act('Retry failed', 'resume', {}, { kind: 'strong' }), again, keep];
       default:
-        return [
-          view.failed && !view.program ? act('Retry failed', 'resume', {}, { kind: 'strong' }) : null,
-          again,
-          keep,
-        ];
+        return [view.failed ? act('Retry failed', 'resume', {}, { kind: 'strong' }) : null, again, keep];
     }
   }
 
@@ -164,8 +191,12 @@ export function job(redraw, shared, id, place) {
   function sentence() {
     if (waitingText(view)) return `${waitingText(view)}.`;
     const earlier = view.done - Object.values(view.peers).reduce((sum, each) => sum + each, 0);
-    const by = doers(story.idle && earlier > 0 ? { ...view.peers, 'before resuming': earlier } : view.peers);
+    const by = doers(
+      story.idle && earlier > 0 ? { ...view.peers, 'before resuming': earlier } : view.peers,
+      nounOf(view),
+    );
     const took = duration(view.elapsed_s - story.idle);
+    const skipped = hasOwnScript(view) ? ` and ${view.failed === 1 ? 'was' : 'were'} skipped` : '';
     const end = view.started + view.elapsed_s;
     switch (view.state) {
       case 'running': {
@@ -175,23 +206,45 @@ export function job(redraw, shared, id, place) {
         if (!step) return `Running for ${took}, led by ${view.leader}.`;
         const when = ending(step);
         const held = step.unverified ? `, ${number(step.unverified)} awaiting verification` : '';
+        if (!hasOwnScript(view))
+          return `${number(step.done)} of ${count(step.total, nounOf(view))}${held}${when ? `; ${when}` : ''}.`;
         const done = `${number(step.done)} of ${number(step.total)} done${held}`;
         return `${step.activity || 'Running'}: ${done}${when ? `; ${when}` : ''}.`;
       }
       case 'paused':
         return 'Paused. Running tasks will finish.';
       case 'completed':
-        return `Completed in ${took}, ${day(end).toLowerCase() === 'today' ? 'today' : day(end)} at ${clock(end)}${by ? ` (${by})` : ''}${view.failed ? `; ${count(view.failed, 'item')} failed and ${view.failed === 1 ? 'was' : 'were'} skipped` : ''}.`;
+        return `Completed in ${took}, ${day(end).toLowerCase() === 'today' ? 'today' : day(end)} at ${clock(end)}${by ? ` (${by})` : ''}${view.failed ? `; ${count(view.failed, nounOf(view))} failed${skipped}` : ''}.`;
       case 'failed':
-        return `Failed after ${took}${results?.error ? `: ${results.error}` : ''}${results?.line ? ` (line ${results.line})` : ''}`;
+        return `Failed after ${took}${results?.error ? `: ${worded(view, results.error)}` : ''}${names.line(results?.line) ? ` (line ${results.line})` : ''}`;
       case 'held':
-        return `Held: ${view.held_question || 'waiting for a decision'}`;
+        return `Held: ${worded(view, view.held_question) || 'waiting for a decision'}`;
       case 'interrupted':
+        if (view.program) return 'Interrupted: the command or program that started it has stopped.';
         return 'Interrupted: the job has no leader. It resumes automatically once enough devices are back.';
       default:
         return `${view.state[0].toUpperCase()}${view.state.slice(1)} after ${took}.`;
     }
   }
+
+  function notes() {
+    const mayRetry = view.program && view.kind === 'each' && view.failed && !LIVES.includes(view.state);
+    const retry = `To retry the failed runs, run “meshwit resume ${id}” on ${view.submitter}`;
+    return [deliveryText(view), view.note, mayRetry && !view.note && retry].filter(Boolean);
+  }
+
+  /** The results to show. The variables of a generated script are not the user's, except for a render's files. */
+  function shownResults() {
+    if (hasOwnScript(view)) return results;
+    const files = view.kind === 'render' ? results.results.filter((each) => each.files.length) : [];
+    return {
+      ...results,
+      results: files.map((each) => ({ ...each, text: '' })),
+      trace: view.program ? [] : results.trace,
+    };
+  }
+
+  const stepTitle = (step) => names.activity(step.activity) || `Step ${step.number}`;
 
   function page() {
     if (isMissing)
@@ -210,17 +263,18 @@ export function job(redraw, shared, id, place) {
         h(
           'div',
           null,
-          h('h1', null, titleOf(view), ' ', state(view.state)),
+          h('h1', null, titleOf(view), ' ', state(isOverdue(view) ? 'overdue' : view.state)),
           h('p.lead', null, sentence()),
+          notes().map((text) => h('p', null, `${capitalized(text)}.`)),
           h(
             'p.quiet',
             null,
             [
-              view.file,
+              fileOf(view),
               view.owner && `owner: ${view.owner}`,
               view.priority && `priority ${view.priority}`,
               isLive && refusal(),
-              `started ${day(view.started).toLowerCase()} at ${clock(view.started)}`,
+              `${view.state === 'scheduled' ? 'submitted' : 'started'} ${day(view.started).toLowerCase()} at ${clock(view.started)}`,
               view.submitter && `on ${view.submitter}`,
               isLive && `led by ${view.leader}`,
               `id ${view.id}`,
@@ -238,21 +292,22 @@ export function job(redraw, shared, id, place) {
               h(
                 'div.step',
                 { key: `step${step.number}` },
-                story.steps.size > 1 ? h('h3', null, step.activity) : null,
-                progress(asOfNow(step), story.steps.size > 1 && view.state === 'running'),
+                story.steps.size > 1 ? h('h3', null, stepTitle(step)) : null,
+                progress(asOfNow(step), story.steps.size > 1 && view.state === 'running', nounOf(view)),
               ),
             )
         : null,
       isResolved() ? null : failures(),
       borrowed(story.lenders),
       leftOut(),
+      view.kind === 'render' && isResolved() ? null : listed.draw(),
       results
-        ? values(results, redraw, described)
+        ? values(shownResults(), redraw, described)
         : [...story.steps.values()]
-            .filter((step) => step.files.size || labels)
+            .filter((step) => (step.files.size || labels) && (hasOwnScript(view) || view.kind === 'render'))
             .map((step) =>
               sheet(
-                described({ key: `files${step.number}`, title: step.activity, total: step.total, files: step.files }),
+                described({ key: `files${step.number}`, title: stepTitle(step), total: step.total, files: step.files }),
                 redraw,
               ),
             ),
@@ -260,7 +315,7 @@ export function job(redraw, shared, id, place) {
       shares(story.planned, view.peers),
       story.lines.length ? printed.draw(story, view.started) : null,
       isResolved() ? failures() : null,
-      may('steer') ? null : reasons(),
+      may('steer') || view.state === 'scheduled' || (view.program && !isLive) ? null : reasons(),
       scriptText(isLive),
     ];
   }
@@ -284,12 +339,12 @@ export function job(redraw, shared, id, place) {
             h(
               'span.quiet',
               null,
-              ` ${count(cause.count, labels ? 'frame' : 'item')}: ${shortList([...cause.items].map((item) => labels?.[item]?.[0] ?? item))} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
+              ` ${count(cause.count, labels ? 'frame' : nounOf(view))}: ${shortList([...cause.items].map(names.number))} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
             ),
           ),
           cause.text ? h('pre', null, cause.text) : null,
-          ['failed', 'completed'].includes(view.state) && cause.skipped.size && !isResolved()
-            ? h('p.actions', null, act('Retry these items', 'resume', { items: [...cause.skipped] }))
+          ['failed', 'completed'].includes(view.state) && cause.skipped.size && !isResolved() && !view.program
+            ? h('p.actions', null, act(`Retry these ${nounOf(view)}s`, 'resume', { items: [...cause.skipped] }))
             : null,
         ),
       ),
@@ -323,12 +378,12 @@ export function job(redraw, shared, id, place) {
           },
         },
         h('summary', null, 'Scheduling details'),
-        h('pre', null, why?.join('\n') ?? '…'),
+        h('pre', null, worded(view, why?.join('\n') ?? '…')),
       ),
     );
 
   function scriptText(isLive) {
-    if (!script) return null;
+    if (!script || !hasOwnScript(view)) return null;
     return h(
       'section',
       { key: 'script' },
@@ -356,6 +411,7 @@ export function job(redraw, shared, id, place) {
       stopEvents();
       printed.stop();
       lanes.stop();
+      listed.stop();
     },
   };
 }

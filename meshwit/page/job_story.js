@@ -22,6 +22,11 @@ export class JobStory {
   idle = 0;
   #lastAt = 0;
 
+  /** `names` has `number(index)` and `item(index)` for items, `line(number)`, `hasOwnScript()` and `worded(message)`. */
+  constructor(names) {
+    this.names = names;
+  }
+
   /** The running step, or the last one. */
   get running() {
     const all = [...this.steps.values()];
@@ -61,12 +66,14 @@ export class JobStory {
       case 'output':
         this.say(
           event,
-          [event.item, event.peer && `at ${event.peer}`].filter((each) => each !== null && each !== '').join(' '),
+          [event.item === null ? '' : this.names.number(event.item), event.peer && `at ${event.peer}`]
+            .filter((each) => each !== null && each !== '')
+            .join(' '),
           event.text,
         );
         break;
       case 'trace':
-        this.say(event, `line ${event.line}`, event.text);
+        this.say(event, this.names.line(event.line), event.text);
         break;
       case 'item-failed':
         this.fail(event);
@@ -79,7 +86,7 @@ export class JobStory {
         for (const note of Object.values(event.notes ?? {})) if (note) this.say(event, '', note);
         break;
       case 'warning':
-        this.say(event, `line ${event.line}`, `${event.message}: ${event.help}`);
+        this.say(event, this.names.line(event.line), `${event.message}: ${event.help}`);
         break;
       case 'rewritten':
         this.say(event, '', `written more than once, the last write wins: ${Object.keys(event.files).join(', ')}`);
@@ -121,10 +128,12 @@ export class JobStory {
 
   /** Groups failures whose messages differ only in numbers. */
   fail({ failure, retried, ...event }) {
+    const name = failure.item === null ? 'a call' : this.names.item(failure.item);
+    const message = this.names.worded(failure.message);
     const key = `${failure.activity} ${failure.message.replace(/\d+/g, '#')}`;
     const cause = this.causes.get(key) ?? {
       key,
-      message: failure.message,
+      message,
       items: new Set(),
       skipped: new Set(),
       count: 0,
@@ -139,14 +148,18 @@ export class JobStory {
     if (failure.peer) cause.devices.add(failure.peer);
     if (retried) cause.retried += 1;
     else if (cause.skipped.size < ITEMS_MAX) cause.skipped.add(failure.item);
-    cause.text = [failure.item_text && `item ${failure.item}: ${failure.item_text}`, failure.traceback, failure.output]
+    cause.text = [
+      this.names.hasOwnScript() && failure.item_text && `${name}: ${failure.item_text}`,
+      failure.traceback,
+      failure.output,
+    ]
       .filter(Boolean)
       .join('\n\n');
     this.causes.set(key, cause);
     this.say(
       { ...event, item: failure.item },
       failure.peer,
-      `item ${failure.item} failed: ${failure.message}${retried ? '; retrying' : ''}`,
+      `${name} failed: ${message}${retried ? '; retrying' : ''}`,
     );
   }
 }

@@ -1,7 +1,19 @@
 // The Jobs view: jobs that need attention, running jobs, and a searchable history by day.
 
 import { h } from './elements.js';
-import { doers, jobAddress, progress, shape, state, titleOf, waitingText, wasSeen } from './parts.js';
+import { fileOf, hasOwnScript, nounOf, worded } from './kinds.js';
+import {
+  deliveryText,
+  doers,
+  isOverdue,
+  jobAddress,
+  progress,
+  shape,
+  state,
+  titleOf,
+  waitingText,
+  wasSeen,
+} from './parts.js';
 import { ask, every, fileAddress } from './peer.js';
 import { clock, count, day, duration, now, number } from './texts.js';
 
@@ -38,7 +50,9 @@ export function jobs(redraw, shared) {
     if (known === null) return h('p.empty', null, 'Loading…');
     if (!known.length && !shared.mesh?.pending.length) return nothing();
     const wanting = known.filter((each) => needsSomebody(each, known));
-    const running = known.filter((each) => RUNS.includes(each.state));
+    const running = known.filter((each) => RUNS.includes(each.state) && each.state !== 'scheduled');
+    const scheduled = known.filter((each) => each.state === 'scheduled');
+    scheduled.sort((a, b) => (a.starts_at ?? Number.MAX_VALUE) - (b.starts_at ?? Number.MAX_VALUE));
     const all = new Map([...known, ...older].map((each) => [each.id, each]));
     const ended = [...all.values()].filter((each) => !RUNS.includes(each.state) && matches(each, words));
     return [
@@ -66,6 +80,9 @@ export function jobs(redraw, shared) {
         h('h2', null, 'Running'),
         running.length ? running.map((each) => runningRow(each, redraw)) : h('p.quiet', null, 'No jobs running.'),
       ),
+      scheduled.length
+        ? h('section', { key: 'scheduled' }, h('h2', null, 'Scheduled'), scheduled.map(scheduledRow))
+        : null,
       h(
         'section',
         { key: 'ended' },
@@ -102,14 +119,15 @@ const nothing = () =>
 
 /** True if a job awaits a decision, or failed recently and no later run has superseded it. */
 function needsSomebody(job, all) {
-  if (['held', 'interrupted'].includes(job.state)) return true;
+  if (['held', 'interrupted'].includes(job.state) || isOverdue(job) || cannotArrive(job)) return true;
   const isLate = now() - job.started - job.elapsed_s < FAILED_LATELY_S;
   const isRepaired = () =>
-    all.some(
-      (each) => each.started > job.started && each.name === job.name && each.file === job.file && !hasFailures(each),
-    );
+    all.some((each) => each.started > job.started && isSameWork(each, job) && !hasFailures(each));
   return hasFailures(job) && isLate && !wasSeen(job.id) && !isRepaired();
 }
+
+const isSameWork = (a, b) => a.name === b.name && a.file === b.file && (hasOwnScript(a) || a.title === b.title);
+const cannotArrive = (job) => job.undelivered && job.note.startsWith('not delivered');
 
 const matches = (job, words) =>
   !words ||
@@ -118,8 +136,11 @@ const matches = (job, words) =>
   );
 
 /** The file name, with the full path as a tooltip. */
-const fileName = (job) =>
-  h('span.file', { title: job.file }, job.file === job.title ? '' : job.file.split(/[\\/]/).pop());
+function fileName(job) {
+  const path = fileOf(job);
+  const name = path.split(/[\\/]/).pop();
+  return h('span.file', { title: path }, [path, name].includes(job.title) ? '' : name);
+}
 
 const owner = (job) => h('span.quiet', null, job.owner ? ` ${job.owner}` : '');
 const succeeded = (job) => Math.max(0, job.done - job.failed);
@@ -133,7 +154,7 @@ function cause(job) {
   if (!causes.has(key)) {
     causes.set(key, '');
     ask(`jobs/${encodeURIComponent(job.id)}/results`).then(
-      ({ error }) => causes.set(key, error && `: ${error}`),
+      ({ error }) => causes.set(key, error && `: ${worded(job, error)}`),
       () => {},
     );
   }
@@ -144,7 +165,9 @@ const WHY = {
   completed: (job) => `${number(succeeded(job))} of ${number(job.total)} done, ${number(job.failed)} failed`,
   failed: (job) => `failed at ${clock(job.started + job.elapsed_s)}${cause(job)}`,
   held: (job) => job.held_question || 'waiting for a decision',
-  interrupted: () => 'has no leader; can be resumed on this device',
+  interrupted: (job) =>
+    job.program ? job.note || 'its command was interrupted' : 'has no leader; can be resumed on this device',
+  scheduled: waitingText,
 };
 
 const wantingRow = (job) =>
@@ -153,8 +176,21 @@ const wantingRow = (job) =>
     { key: job.id, href: jobAddress(job) },
     shape(hasFailures(job) ? 'failed' : job.state),
     h('span.name', null, titleOf(job)),
-    h('span.what', null, WHY[job.state](job)),
+    h('span.what', null, cannotArrive(job) ? job.note : WHY[job.state](job)),
     fileName(job),
+  );
+
+const scheduledRow = (job) =>
+  h(
+    'a.running.plain',
+    { key: job.id, href: jobAddress(job) },
+    h(
+      'span.about',
+      null,
+      h('span.title', null, h('b', null, titleOf(job)), owner(job), fileName(job), isOverdue(job) && state('overdue')),
+      h('span.line', null, waitingText(job)),
+      h('span.line.quiet', null, job.note),
+    ),
   );
 
 function runningRow(job, redraw) {
@@ -178,12 +214,17 @@ function runningRow(job, redraw) {
         fileName(job),
         job.state === 'running' ? null : state(job.state),
       ),
-      waitingText(job) ? h('span', null, waitingText(job)) : null,
-      progress(job, job.state === 'running'),
+      waitingText(job) ? h('span.line', null, waitingText(job)) : null,
+      progress(job, job.state === 'running', nounOf(job)),
       h(
         'span.quiet',
         null,
-        [`started ${duration(job.elapsed_s)} ago`, job.leader && `led by ${job.leader}`, doers(job.peers)]
+        [
+          `started ${duration(job.elapsed_s)} ago`,
+          job.leader && `led by ${job.leader}`,
+          doers(job.peers, nounOf(job)),
+          job.note,
+        ]
           .filter(Boolean)
           .join(' · '),
       ),
@@ -221,6 +262,9 @@ function days(ended) {
             titleOf(job),
             owner(job),
             job.failed ? h('span.note', null, ` ${number(job.failed)} failed`) : null,
+            job.undelivered
+              ? h('span.quiet', { title: deliveryText(job) }, job.is_arriving ? ' · arriving' : ' · undelivered')
+              : null,
           ),
           fileName(job),
           h(

@@ -10,7 +10,7 @@ const BLOCK_LINES = 50;
 /** Delay between the last keystroke and the search. */
 const PAUSE_MS = 300;
 
-export function output(redraw, job) {
+export function output(redraw, job, names) {
   let found = null;
   let searches = 0;
   let timer = 0;
@@ -18,7 +18,7 @@ export function output(redraw, job) {
 
   function search(words) {
     stopSearch();
-    found = words ? new JobStory() : null;
+    found = words ? new JobStory(names) : null;
     searches += 1;
     if (words) {
       const matches = found;

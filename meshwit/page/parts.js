@@ -12,6 +12,10 @@ const SHAPES = {
   cancelled: 'M3 7h10v2H3z',
   interrupted: 'M9 2L4 9h3l-1 5 6-7H8.5z',
   scheduled: 'M7 3h2v4.5h3.5v2H7z',
+  waiting: 'M7 3h2v4.5h3.5v2H7z',
+  done: 'M3 8.5l3.4 3.4L13 5l-1.5-1.4-5.1 5.4-2-2z',
+  skipped: 'M3 7h10v2H3z',
+  stopped: 'M3 7h10v2H3z',
   held: 'M7 3h2v6.5H7zM7 11h2v2H7z',
 };
 
@@ -22,8 +26,8 @@ export const shape = (name) =>
   h('svg.shape', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: SHAPES[name] ?? SHAPES.held }));
 
 /** A step's progress bar, with counts and the estimated end time. */
-export function progress({ done, total, failed = 0, ...expected }, isRunning = true) {
-  if (!total) return isRunning ? h('p.numbers', null, 'no items yet') : null;
+export function progress({ done, total, failed = 0, ...expected }, isRunning = true, noun = 'item') {
+  if (!total) return isRunning ? h('p.numbers', null, `no ${noun}s yet`) : null;
   const failures = failed ? `, ${number(failed)} failed` : '';
   const when = isRunning && done < total ? ending(expected) : '';
   return [
@@ -32,7 +36,7 @@ export function progress({ done, total, failed = 0, ...expected }, isRunning = t
       'p.numbers',
       null,
       h('b', null, number(done)),
-      ` of ${number(total)}${failures}`,
+      ` of ${noun === 'item' ? number(total) : count(total, noun)}${failures}`,
       when ? h('span', null, ` · ${when}`) : null,
     ),
   ];
@@ -109,11 +113,11 @@ export function tell(text, hint = '') {
 export const steer = (job, deed, body = {}) => ask(`jobs/${encodeURIComponent(job)}/${deed}`, body);
 
 /** `laptop: 12 items, den: 4`. */
-export function doers(peers) {
+export function doers(peers, noun = 'item') {
   const ordered = Object.entries(peers).sort(([, a], [, b]) => b - a);
   const shown = ordered
     .slice(0, 4)
-    .map(([name, done], index) => `${name}: ${index ? number(done) : count(done, 'item')}`);
+    .map(([name, done], index) => `${name}: ${index ? number(done) : count(done, noun)}`);
   return [...shown, ...(ordered.length > 4 ? [count(ordered.length - 4, 'more device')] : [])].join(', ');
 }
 
@@ -123,10 +127,20 @@ export const jobAddress = (job) => `#/jobs/${encodeURIComponent(job.id)}`;
 
 /** What a job waits for and when it should start; '' if it does not wait. */
 export function waitingText({ waiting, starts_at: at, state: name }) {
-  const date = at - now() > 12 * 3600 ? ` on ${new Date(at * 1000).toLocaleDateString()}` : '';
-  return waiting || name === 'scheduled'
-    ? `Waiting ${waiting}${at ? `; should start at ${clock(at)}${date}` : ''}`
-    : '';
+  if (!waiting && name !== 'scheduled') return '';
+  const date = Math.abs(at - now()) > 12 * 3600 ? ` on ${new Date(at * 1000).toLocaleDateString()}` : '';
+  const time = at ? `${clock(at)}${date}` : '';
+  if (isOverdue({ waiting, state: name })) return `Overdue since ${time}: waiting ${waiting.split(', overdue')[0]}`;
+  if (time && waiting.startsWith('until ')) return `Starts at ${time}`;
+  return `Waiting ${waiting}${at > now() ? `; should start at ${time}` : ''}`;
+}
+
+export const isOverdue = (job) => job.state === 'scheduled' && job.waiting.includes(', overdue since');
+
+/** Where the results of an ended job are; '' once they have arrived. */
+export function deliveryText(job) {
+  if (job.is_arriving) return 'The results are arriving on this device';
+  return job.undelivered ? `The results have not reached ${job.submitter} yet, and are kept until they do` : '';
 }
 
 const SEEN = 'seen';

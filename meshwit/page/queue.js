@@ -33,7 +33,7 @@ export function queue(redraw) {
     h('div.heading', null, h('h1', null, 'Queue')),
     h('p.quiet', null, 'People share the mesh. Priority orders the jobs of one person; then the oldest goes first.'),
     jobs.length
-      ? table('Unfinished jobs', ['Job', 'Owner', 'Status', 'Done', 'Priority'], jobs.map(row))
+      ? h('div.stacked', null, table('Unfinished jobs', ['Job', 'Owner', 'Status', 'Done', 'Priority'], jobs.map(row)))
       : h('p.empty', null, 'No jobs are running or waiting.'),
   ];
 

@@ -22,7 +22,13 @@ export function shares(planned, done) {
       h(
         'thead',
         null,
-        h('tr', null, ...['Device', 'Items', 'Share', 'Planned'].map((title) => h('th', { scope: 'col' }, title))),
+        h(
+          'tr',
+          null,
+          ...['Device', 'Items', 'Share', ...(planned.size ? ['Planned'] : [])].map((title) =>
+            h('th', { scope: 'col' }, title),
+          ),
+        ),
       ),
       h(
         'tbody',
@@ -34,7 +40,7 @@ export function shares(planned, done) {
             h('th', { scope: 'row' }, name),
             h('td', null, number(items)),
             h('td', null, percent(items / all)),
-            h('td', null, percent(share)),
+            planned.size ? h('td', null, percent(share)) : null,
           ),
         ),
       ),

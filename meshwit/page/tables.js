@@ -1,4 +1,4 @@
-// Tables that scroll sideways on a narrow screen, and number fields for their cells.
+// Tables that scroll sideways on a narrow screen, or stack their cells inside `.stacked`; and number fields for their cells.
 
 import { h } from './elements.js';
 import { doing } from './parts.js';
@@ -27,8 +27,8 @@ export const table = (label, heads, rows) =>
           h(
             'tr',
             { key },
-            h('th', { scope: 'row' }, first),
-            cells.map((each) => h('td', null, each)),
+            h('th', { scope: 'row', 'data-label': heads[0] }, first),
+            cells.map((each, at) => h('td', { 'data-label': heads[at + 1] }, each)),
           ),
         ),
       ),

@@ -15,8 +15,11 @@ const STEPS_S = [0.1, 0.5, 1, 5, 10, 30, 60, 300, 600, 1800, 3600, 3 * 3600, 6 *
 const DARK = matchMedia('(prefers-color-scheme: dark)');
 const KINDS = ['done', 'failed', 'another attempt was quicker'];
 
-/** `began` returns the job's start time, in seconds since 1970. `attempts` is filled by activity and item. */
-export function timeline(redraw, id, began, isOver, attempts) {
+/**
+ * `began` returns the job's start time, in seconds since 1970. `attempts` is filled by activity and item. `job` has
+ * `hasTimeline()`, and the names `noun()`, `item(index)` and `activity(name)`, which may be ''.
+ */
+export function timeline(redraw, id, began, isOver, attempts, job) {
   let view = null;
   let part = null;
   let asked = 0;
@@ -53,7 +56,7 @@ export function timeline(redraw, id, began, isOver, attempts) {
   DARK.onchange = redraw;
   const stop = every(2000, async () => {
     const over = isOver();
-    if (isWhole && over) return;
+    if ((isWhole && over) || !job.hasTimeline()) return;
     await look();
     isWhole = over;
   });
@@ -118,8 +121,9 @@ export function timeline(redraw, id, began, isOver, attempts) {
     const bar = view.bars.find(([on, from, length]) => on === lane && from <= at && at <= from + length);
     if (!bar) return `${place.peer}, slot ${place.worker}, ${clockWithSeconds(began() + at)}`;
     const [, , length, activity, item, items, kind] = bar;
-    const what = items > 1 ? `${number(items)} items starting at ${number(item)}` : `item ${number(item)}`;
-    return `${view.activities[activity]}, ${what}: ${KINDS[kind]}, ${duration(length)} on ${place.peer}`;
+    const what = items > 1 ? `${count(items, job.noun())} from ${job.item(item)}` : job.item(item);
+    const name = [job.activity(view.activities[activity]), what].filter(Boolean).join(', ');
+    return `${name}: ${KINDS[kind]}, ${duration(length)} on ${place.peer}`;
   }
 
   function paint() {
@@ -197,7 +201,7 @@ export function timeline(redraw, id, began, isOver, attempts) {
       .sort((a, b) => b[2] - a[2])
       .map(
         ([lane, , length, activity, item]) =>
-          `item ${number(item)} took ${duration(length)} on ${view.lanes[lane].peer}; ${view.activities[activity]} typically takes ${duration(usual[activity])}`,
+          `${job.item(item)} took ${duration(length)} on ${view.lanes[lane].peer}; ${job.activity(view.activities[activity]) || `a ${job.noun()}`} typically takes ${duration(usual[activity])}`,
       );
   }
 
@@ -245,7 +249,7 @@ export function timeline(redraw, id, began, isOver, attempts) {
             view.marks.slice(-8).map(([at, text]) => h('li', null, `${clockWithSeconds(began() + at)} ${text}`)),
           )
         : null,
-      lagging.length ? h('p', null, `${count(lagging.length, 'item')} took three times as long as usual:`) : null,
+      lagging.length ? h('p', null, `${count(lagging.length, job.noun())} took three times as long as usual:`) : null,
       lagging.length
         ? h(
             'ul.quiet.marks',
