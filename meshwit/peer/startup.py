@@ -13,7 +13,6 @@ import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -39,7 +38,6 @@ from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.routes import delivery_routes
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.exchange.service import ExchangeService
-from meshwit.peer.jobs.awaited_frames import deliver_again
 from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
 from meshwit.peer.jobs.uploaded_scenes import upload_routes
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
@@ -181,7 +179,6 @@ async def running_parts(
             engine, parts.bulletin, parts.policy, parts.online, parts.roster.stores_jobs, event_feed.tell, deliveries
         )
         jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
-        jobs.on_resumed = partial(deliver_again, home.folder)
         jobs.listen(links)
         # Nothing else is awaited until midway through `parts.start`. Members that keep a link to this peer dial it
         # immediately, and its components must be listening by then.

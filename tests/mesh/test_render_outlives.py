@@ -99,8 +99,7 @@ def test_the_device_of_the_artist_is_off_while_others_render(tmp_path: Path) -> 
         assert not frames[3].exists()
         artist.up("--open")
         wait_for(lambda: all(each.exists() for each in frames), "all frames are there", *made)
-        waiting = artist.home / "renders"
-        wait_for(lambda: not any(waiting.iterdir()), "nothing is awaited any more", *made)
+        wait_for(lambda: not jobs(artist)[0]["undelivered"], "nothing is awaited any more", *made)
 
 
 def jobs(device):

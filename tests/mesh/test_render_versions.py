@@ -102,11 +102,10 @@ def test_an_earlier_render_does_not_replace_the_files_of_a_later_one(artist, tmp
         f"{datetime.now(UTC) + timedelta(days=2):%Y-%m-%d} 00:00",
     )
     waiting = job(artist, case)
-    wait_for(lambda: any((artist.home / "renders").glob("*.json")), "its command waits", artist)
+    finish(earlier)
     shutil.copy(saved, blend)
     assert waiting["id"] in finish(start(artist, tmp_path, "render", blend))
-    start(artist, tmp_path, "resume", waiting["id"]).communicate(timeout=300)  # a useless video is cancelled
-    assert "later render" in finish(earlier)
+    assert "later render" in finish(start(artist, tmp_path, "resume", waiting["id"]))
     assert colours(tmp_path) == ["blue"] * FRAMES
     assert not list((tmp_path / "out").glob(".*.frames"))
 
@@ -120,8 +119,7 @@ def test_a_frame_that_is_rendered_again_replaces_its_file_and_no_other(artist, t
     picture(retouched, "red")
     deleted.unlink()
     finish(start(artist, tmp_path, "resume", "damaged", "--items", "0"))
-    wait_for(lambda: not any((artist.home / "renders").iterdir()), "the frames are saved", artist)
-    assert colours(tmp_path) == ["blue", "red", *["blue"] * (FRAMES - 2)]
+    assert colours(tmp_path) == ["blue", "red", *["blue"] * (FRAMES - 3)] and not deleted.exists()
 
 
 @pytest.mark.parametrize("has_frames", [False, True])
@@ -134,8 +132,8 @@ def test_a_render_after_a_job_shows_what_that_job_made_of_the_scene(artist, tmp_
     bake = start(artist, tmp_path, "each", "--title", title, command, ":::", "s.blend")
     job(artist, title)
     render = start(artist, tmp_path, "render", blend, "--after", title, "--title", f"after {title}")
-    job(artist, f"after {title}")
+    assert "may change the scene" in finish(render)
     (tmp_path / "go").touch()
     finish(bake)
-    assert "have changed" in finish(render)
+    finish(start(artist, tmp_path, "result", f"after {title}", "--wait"))
     assert colours(tmp_path) == ["blue"] * FRAMES

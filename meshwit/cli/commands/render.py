@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Annotated
 
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.job_names import reattach_hints
+from meshwit.cli.local_peer import AsJson, errors_reported
 from meshwit.cli.run_options import parse_ranges
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing import confirm_borrowing
-from meshwit.client.render.frame_jobs import resume_renders
-from meshwit.client.render.frame_making import CUTS
-from meshwit.client.render.scene_rendering import render_scene
+from meshwit.client.render.followed_renders import collect_renders
+from meshwit.client.render.render_report import RenderProgress, RenderSummary
+from meshwit.client.render.render_work import CUTS, RenderRequest
+from meshwit.client.render.scene_reading import scene_errors_reported
+from meshwit.client.render.scene_rendering import render_scene, show_sent_files
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
 
@@ -47,6 +52,7 @@ def render(
         bool, Option("--ignore-missing", help=("Render even if files that the scene uses are missing."))
     ] = False,
     plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
+    as_json: AsJson = False,
     queue: JobOptions = NO_OPTIONS,
 ) -> None:
     """Render a Blender scene on all devices that have Blender.
@@ -54,26 +60,65 @@ def render(
     Each frame is saved as soon as it finishes, using the scene's output path and format. A rerun renders only frames
     that are missing or came from another version of the scene.
 
-    Rendering continues if the terminal closes or this device goes offline. Omit FILE to collect the frames finished
-    in the meantime; this device's peer also does so at startup.
+    Rendering continues if the terminal closes or this device goes offline. The frames then arrive while this device's
+    peer runs; omit FILE to collect them at once. With --detach, --at or --after, the command prints the job's id and
+    returns.
     """
-    if file is None and plan:
-        raise CommandError("--plan needs a scene")
-    if file is None:
-        resume_renders()
+    with errors_reported(as_json):
+        if file is None:
+            if plan or queue.is_unattended:
+                raise CommandError("--plan needs a scene" if plan else "name the scene to render")
+            _collect(as_json=as_json)
+            return
+        if cut not in ("", *CUTS):
+            raise CommandError(f'frames cannot be split into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
+        repeated = None if again == "all" else parse_ranges(again, "frame")
+        request = RenderRequest(
+            blend=str(file.absolute()),
+            settings=SceneSettingsValue(scene, camera, percent, samples),
+            frames=parse_ranges(frames, "frame") or repeated or [],
+            again=repeated,
+            every=every,
+            cut=cut,
+            trust=trust,
+            fast=fast,
+            out=str(out.absolute()) if out else "",
+            ignore_missing=ignore_missing,
+            queue=queue,
+        )
+        try:
+            if plan:
+                show_sent_files(request, unsaved, as_json=as_json)
+                return
+            confirm_borrowing(queue)
+            outcome = render_scene(request, unsaved, as_json=as_json)
+        except KeyboardInterrupt:
+            console.say("stopped; run the command again to continue")
+            raise click.exceptions.Exit(ExitCode.CANCELLED) from None
+        finally:
+            if unsaved is not None:
+                unsaved.unlink(missing_ok=True)
+    _show_outcome(outcome, queue, as_json=as_json)
+
+
+def _show_outcome(outcome: RenderSummary | str, queue: JobOptions, *, as_json: bool) -> None:
+    if isinstance(outcome, str):
+        state = "scheduled" if queue.is_scheduled else "running"
+        console.show(json.dumps({"state": state, "id": outcome}) if as_json else outcome)
+        console.say("\n".join(reattach_hints(outcome, "")))
         return
-    if cut not in ("", *CUTS):
-        raise CommandError(f'frames cannot be split into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
-    settings = SceneSettingsValue(scene, camera, percent, samples)
-    repeated = None if again == "all" else parse_ranges(again, "frame")
-    wanted = parse_ranges(frames, "frame") or repeated or []
-    if not plan:
-        confirm_borrowing(queue)
-    try:
-        render_scene(
-            file, settings, frames=wanted, again=repeated, every=every, cut=cut, trust=trust, fast=fast, out=out,
-            unsaved=unsaved, ignore_missing=ignore_missing, queue=queue, only_plan=plan,
-        )  # fmt: skip
-    except KeyboardInterrupt:
-        console.say("stopped; run the command again to continue")
-        raise click.exceptions.Exit(ExitCode.CANCELLED) from None
+    outcome.show(as_json=as_json)
+    if outcome.problem:
+        raise CommandError(outcome.problem, "run the command again to render the rest", ExitCode.FAILED)
+
+
+def _collect(*, as_json: bool) -> None:
+    files = []
+    with scene_errors_reported("the frames"):
+        for summary in collect_renders(RenderProgress(shows_files=not as_json)):
+            summary.show(as_json=False)
+            files += summary.files
+            if summary.problem:
+                console.say(f"render {summary.job}: {summary.problem}")
+    if as_json:
+        console.show(json.dumps({"files": files}))

@@ -20,7 +20,7 @@ from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
-from meshwit.peer.jobs.awaited_frames import resume_in_background
+from meshwit.peer.delivery.legacy_renders import resume_in_background
 from meshwit.system import SYSTEM
 from meshwit.updates.staging import DUE_VARIABLE
 

@@ -1,4 +1,4 @@
-"""Saves the files of one render, without replacing those of a later one. Adapter.
+"""Saves the files of one render, without replacing those of a later one or the user's edits. Adapter.
 
 Renders that write to one folder learn of each other only through its record (`RenderedFrames`), so this also works
 for other devices that share the folder.
@@ -9,44 +9,45 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Final
+
+import msgspec
 
 from meshwit.blob import Blob
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.jobs.result_files import write_blob
+from meshwit.client.render.frame_ledger import DeliveredFrame
+from meshwit.client.render.render_work import OutputBaseline, Work
+from meshwit.client.render.undoable_files import UndoableFiles, write_files
 from meshwit.model.display_text import count_text, one_line
-from meshwit.peer.control.runtime_file import home_folder
-from meshwit.peer.trust.errors import TrustError
-from meshwit.peer.trust.file_lock import FileLock
-from meshwit.plugins.blender.frame_paths import FrameOrigin, RenderedFrames
-
-LOCK_FILE: Final = "renders.lock"
-LOCK_PATIENCE_S: Final = 60.0
-"""A command that was stopped while it saved a frame must not hold up the others for ever."""
+from meshwit.plugins.blender.frame_paths import FrameOrigin, RenderedFrames, file_version
+from meshwit.workspace.journal import hold_lock, lock_path, recover
+from meshwit.workspace.paths import have_same_start
 
 
-class FrameDeliveryError(CommandError):
-    """A finished frame cannot be saved to its destination."""
+def rank_last(work: Work, requested_at: float | None = None) -> Work:
+    """Rank a render after all that have written to its folder, whatever their clocks."""
+    order = max(requested_at or time.time(), RenderedFrames(work.folder, "").latest_order + 0.001)
+    return msgspec.structs.replace(work, order=order)
 
 
 class FrameSaver:
     """The output folders of one render.
 
-    Args:
+    Attributes:
         source: identifies its scene and settings.
     """
 
-    def __init__(self, source: str, origin: FrameOrigin) -> None:
-        self.origin = origin
-        self._source = source
+    def __init__(self, work: Work, job: str, baseline: OutputBaseline | None) -> None:
+        self.origin, self.source = work.origin, f"{work.source} {work.settings}"
+        self._folder, self._job, self._baseline = work.folder, job, baseline
+        self._files = UndoableFiles(work.folder, job, f"render {Path(work.blend).name}")
         self._records: dict[Path, RenderedFrames] = {}
 
     def record(self, folder: Path) -> RenderedFrames:
         """What is known about the files in a folder."""
         if folder not in self._records:
-            self._records[folder] = RenderedFrames(folder, self._source)
+            self._records[folder] = RenderedFrames(folder, self.source)
         return self._records[folder]
 
     def is_superseded(self, path: Path) -> bool:
@@ -58,30 +59,73 @@ class FrameSaver:
         by_folder: dict[Path, list[Path]] = {}
         for path in paths:
             by_folder.setdefault(path.parent, []).append(path)
-        with _one_at_a_time(), contextlib.suppress(OSError):  # nobody replaces the files of a read-only folder
+        recover([lock_path(self._folder)])
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:  # nobody replaces read-only files
+            with contextlib.suppress(OSError):  # rendering without a peer needs no writable home
+                stack.enter_context(hold_lock(lock_path(self._folder)))
             for folder, found in by_folder.items():
                 (record := self.record(folder)).refresh()
                 record.keep(filter(record.is_made, found), self.origin)
 
-    def save(self, files: dict[Path, Blob], frame: Path) -> list[Path]:
-        """Write the files of a frame that no later render has written, and return them. Raises FrameDeliveryError."""
-        path = frame
+    def save(self, files: dict[Path, Blob], main: Path, *, replaces_edits: bool = False) -> DeliveredFrame:
+        """Write the files of the frame or video `main`. Raises CommandError.
+
+        A file that the user has edited since the baseline stays, and the new one is saved beside it.
+        """
+        if not files:
+            return DeliveredFrame(None)
+        with self._writing(), self._files.locked():
+            if not self.may_write(main):
+                return DeliveredFrame(None, is_superseded=True)
+            targets, notes = {}, []
+            for path in filter(self.may_write, files):
+                target = path
+                if not replaces_edits and self._is_edited(path) and not _has_content(path, files[path]):
+                    target = path.with_name(f"{path.stem}.conflict-{self._job}{path.suffix}")
+                    notes.append(f"{path} was changed during the render, and stays; the new file is {target.name}")
+                targets[target] = files[path]
+            self._write(targets, self._files.write)
+        return DeliveredFrame(None, files=list(map(str, targets)), notes=notes)
+
+    def save_temporary(self, files: dict[Path, Blob]) -> None:
+        """Write files that only wait to become a video. Raises CommandError."""
+        with self._writing():
+            self._write(files, write_files)
+
+    def may_write(self, path: Path) -> bool:
+        """False if a later render has put a different image there."""
+        return not self.is_superseded(path) or self.record(path.parent).is_made(path)
+
+    def _write(self, files: dict[Path, Blob], write: Callable[[dict[Path, Blob], Callable[[], None]], None]) -> None:
+        def record() -> None:
+            for path in files:
+                self.record(path.parent).made(path)
+
+        for path in files:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            self.record(path.parent).claim(path, self.origin)
+        write({path: blob for path, blob in files.items() if not _has_content(path, blob)}, record)
+
+    @contextlib.contextmanager
+    def _writing(self) -> Iterator[None]:
+        if self._baseline and (anchor := self._baseline.anchor) and not Path(anchor).is_dir():
+            raise CommandError(
+                f"the folder {anchor} is not there", "connect its disk, or move it back", ExitCode.FAILED
+            )
         try:
-            with _one_at_a_time():
-                saved = [path for path in files if self._may_write(path)] if self._may_write(frame) else []
-                for path in saved:
-                    path.parent.mkdir(parents=True, exist_ok=True)
-                    self.record(path.parent).claim(path, self.origin)
-                    write_blob(files[path], path)
-                if saved:
-                    self.record(frame.parent).made(frame)
+            yield
         except OSError as reason:
             hint = "finished frames stay; run the command again to continue"
-            raise FrameDeliveryError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
-        return saved
+            raise CommandError(f"cannot write to {self._folder}: {reason.strerror}", hint, ExitCode.FAILED) from None
 
-    def _may_write(self, path: Path) -> bool:
-        return not self.is_superseded(path) or self.record(path.parent).is_made(path)  # the same picture again
+    def _is_edited(self, path: Path) -> bool:
+        if self._baseline is None or not path.is_file() or self.record(path.parent).knows_version(path):
+            return False
+        if not (status := path.stat()).st_size:  # a placeholder of Blender
+            return False
+        if (version := self._baseline.versions.get(str(path))) is not None:
+            return version != file_version(path)
+        return status.st_mtime_ns > self._baseline.at_ns  # the plan does not name the outputs of the compositor
 
     def describe_replaced(self, paths: Iterable[Path], noun: str) -> Iterator[str]:
         """Say how many existing files of another scene, size or version these paths would replace."""
@@ -103,16 +147,8 @@ class FrameSaver:
         return "of an earlier version of this scene or its settings"
 
 
-@contextlib.contextmanager
-def _one_at_a_time() -> Iterator[None]:
-    """Keep this device's other renders from saving between a look at the record and a write."""
-    lock, until = None, time.monotonic() + LOCK_PATIENCE_S
-    with contextlib.suppress(OSError, TrustError):  # rendering without a peer needs no writable home
-        (home := home_folder()).mkdir(mode=0o700, parents=True, exist_ok=True)
-        while (lock := FileLock.take(home / LOCK_FILE)) is None and time.monotonic() < until:
-            time.sleep(0.02)
-    try:
-        yield
-    finally:
-        if lock is not None:
-            lock.release()
+def _has_content(path: Path, blob: Blob) -> bool:
+    if not path.is_file() or path.stat().st_size != blob.size:
+        return False
+    with path.open("rb") as old, blob.open() as new:
+        return have_same_start(old, new, blob.size)

@@ -12,10 +12,12 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from meshwit.bench.requirement_parser import parse_requirement
 from meshwit.client import console
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
+from meshwit.client.render.render_work import RenderRequest
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.views import PeerView
@@ -72,43 +74,31 @@ class FoundScene(NamedTuple):
         return len(working), start + "".join(f"; not on {name}: {reason}" for name, reason in resting.items())
 
 
-def find_scene(
-    executor: Executor,
-    file: Path,
-    scene: str,
-    camera: str,
-    frames: list[int],
-    *,
-    ignore_missing: bool,
-    unsaved: Path | None = None,
-) -> FoundScene:
+def find_scene(executor: Executor, request: RenderRequest, unsaved: Path | None = None) -> FoundScene:
     """Find a scene and its files.
 
     Args:
         unsaved: a sibling file holding its current state in Blender.
-        scene, camera: names; empty for the file's defaults.
-        frames: those to render; none for all.
 
     Raises:
         ValueError, RuntimeError, CommandError: no device can render it, or files are missing.
         OSError: it cannot be read.
     """
-    devices = _devices(executor)
+    file, scene, condition = Path(request.blend), request.settings.scene, request.queue.requires
+    devices = _devices(executor, condition)
     content = unsaved or file
     saved_by = version_of(content)
     least = versions_for(saved_by, (), devices)[:1]
     own = blender_for(saved_by, installed_blenders())
     if own is None:
-        helped = executor.options(requires=requirement(least, ()))
-        return _inspect_remotely(
-            helped, content.resolve(), scene, camera, frames, devices, ignore_missing=ignore_missing
-        )
-    used = used_by(content, scene, ignore_missing=ignore_missing)
+        helped = executor.options(requires=join_requirements(requirement(least, ()), condition))
+        return _inspect_remotely(helped, content.resolve(), request, devices)
+    used = used_by(content, scene, ignore_missing=request.ignore_missing)
     if unsaved:
         used = used._replace(files=[*used.files, *sorted(files_at(caches_of(file.resolve())))])
-    plan = planned(content.absolute(), scene, frames, camera)
+    plan = planned(content.absolute(), scene, request.frames, request.settings.camera)
     versions = versions_for((own.version[0], own.version[1]) if used.absolute else saved_by, plan.needs, devices)
-    baking = executor.options(requires=requirement(versions[:1], plan.needs))
+    baking = executor.options(requires=join_requirements(requirement(versions[:1], plan.needs), condition))
     return FoundScene(
         plan,
         versions,
@@ -139,22 +129,16 @@ def _baked(executor: Executor, stored: StoredScene, unbaked: Sequence[str], scen
 
 
 def _inspect_remotely(
-    executor: Executor,
-    file: Path,
-    scene: str,
-    camera: str,
-    frames: list[int],
-    devices: Mapping[str, Mapping[str, object]],
-    *,
-    ignore_missing: bool,
+    executor: Executor, file: Path, request: RenderRequest, devices: Mapping[str, Mapping[str, object]]
 ) -> FoundScene:
     """Read the scene on another device, sending the files it reports missing until it has them all."""
+    scene, camera, ignore_missing = request.settings.scene, request.settings.camera, request.ignore_missing
     colours, settings = external_settings(file)
     project = find_project(file)
     files, blobs = [file, *sorted(files_at(caches_of(file))), *settings], BlobStore(user_folder())
     while True:
         stored = store_scene(files, blobs, colours=colours)
-        asked = executor.submit("Render.Plan", stored.scene, scene, frames, stored.files, camera)
+        asked = executor.submit("Render.Plan", stored.scene, scene, request.frames, stored.files, camera)
         plan: ScenePlanValue = result_of(asked)
         names = {path: max(Path(path).name.split("<#>"), key=len) for path in plan.missing}
         templates = {each: each if project is None else project.template_of(each, file) for each in plan.folders}
@@ -184,12 +168,20 @@ def _inspect_remotely(
     return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready), files)
 
 
-def _devices(executor: Executor) -> dict[str, Mapping[str, object]]:
+def _devices(executor: Executor, condition: str) -> dict[str, Mapping[str, object]]:
     """The capabilities of the devices that may render, by name."""
     peer = None if executor.here else first_peer()
     if peer is None:
         return {"this device": (blender_capabilities() or {}) | {"mine": True}}
-    return devices_of(peer.peers())
+    required, devices = parse_requirement(condition), devices_of(peer.peers())
+    # If none matches, the job reports what each one lacks.
+    return {name: found for name, found in devices.items() if required.met_by(found)} or devices
+
+
+def join_requirements(*conditions: str) -> str:
+    """A requirement for all of those that are not empty."""
+    given = list(filter(None, conditions))
+    return given[0] if len(given) == 1 else " and ".join(f"({condition})" for condition in given)
 
 
 def devices_of(members: Sequence[PeerView]) -> dict[str, Mapping[str, object]]:
@@ -209,6 +201,6 @@ def result_of(future: Any) -> Any:
         raise CommandError(first_line(reason), code=ExitCode.FAILED) from None
 
 
-def first_line(reason: Exception) -> str:
+def first_line(reason: Exception | str) -> str:
     """The first line of an error, without the exception name."""
-    return re.sub(r"^\w+Error: ", "", str(reason).splitlines()[0])
+    return re.sub(r"^\w+Error: ", "", str(reason).partition("\n")[0])

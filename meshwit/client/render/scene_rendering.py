@@ -1,130 +1,143 @@
-"""Render a scene: choose its devices and Blender versions, then produce its frames."""
+"""Renders a scene: in this process, as a job that the command follows, or as one that it leaves to the mesh."""
 
 from __future__ import annotations
 
+import json
+import os
+import secrets
 import time
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
+from meshwit.bench.durations import duration_text
 from meshwit.client import console
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.delivery.sending import await_standby, can_deliver
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.borrowing import NEEDS_PEER, show_plan
-from meshwit.client.render.frame_jobs import earlier_renders, frames_of_job
-from meshwit.client.render.frame_making import RenderRun, SceneChangedError, Work, state_of
-from meshwit.client.render.scene_finding import find_scene
-from meshwit.model.job_options import NO_OPTIONS, JobOptions
-from meshwit.peer.control.api import PeerError
-from meshwit.plugins.blender.frame_paths import RenderedFrames
-from meshwit.plugins.blender.scene_archive import SHOWN_MAX
-from meshwit.plugins.blender.scene_types import SceneSettingsValue
-from meshwit.plugins.blender.version_choice import requirement
+from meshwit.client.jobs.job_placement import detach_on_mesh
+from meshwit.client.mesh import attach, no_peer_error, running_peer
+from meshwit.client.render.followed_renders import follow_render
+from meshwit.client.render.frame_jobs import build_request
+from meshwit.client.render.frame_making import make_frames
+from meshwit.client.render.frame_saving import rank_last
+from meshwit.client.render.other_jobs import find_awaited, find_overlapping, may_change
+from meshwit.client.render.render_output import RenderOutput
+from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
+from meshwit.client.render.render_work import RenderDetails, RenderRequest, Work
+from meshwit.client.render.scene_finding import FoundScene
+from meshwit.client.render.scene_reading import (
+    plan_work,
+    read_scene,
+    scene_errors_reported,
+    store_empty_scene,
+    store_inputs,
+)
+from meshwit.model.display_text import count_text, sanitize
+from meshwit.model.job_options import JobOptions
+from meshwit.outcome import JobState
+from meshwit.peer.control.views import JobView
+from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
+from meshwit.plugins.blender.stored_scenes import StoredScene
+
+SCENE_VARIABLES: Final = "BLENDER_OCIO", "OCIO", "MESHWIT_BLENDER"
+"""Those that affect how a scene is read."""
 
 
-def render_scene(
-    file: Path,
-    settings: SceneSettingsValue,
-    *,
-    frames: list[int],
-    again: list[int] | None,
-    every: int = 1,
-    cut: str = "",
-    trust: bool = False,
-    fast: bool = False,
-    out: Path | None = None,
-    unsaved: Path | None = None,
-    ignore_missing: bool = False,
-    queue: JobOptions = NO_OPTIONS,
-    only_plan: bool = False,
-) -> None:
-    """Render a scene and save its frames. The arguments are the options of `meshwit render`. Raises CommandError.
+def render_scene(request: RenderRequest, unsaved: Path | None, *, as_json: bool) -> RenderSummary | str:
+    """Render a scene; or return the id of a job that continues without this command. Raises CommandError.
 
     Args:
-        frames: empty for those of the scene.
-        again: frames to render even if they exist; None for all.
+        unsaved: see `find_scene`.
     """
-    requested_at, asked = time.time(), settings
-    try:
-        with Executor() as executor:
-            if executor.here and queue.is_scheduled:
-                raise CommandError("only a peer can start a render later", "start it: meshwit up --background")
-            if executor.here and queue.borrow:
-                raise CommandError(*NEEDS_PEER)
-            found = find_scene(
-                executor, file, settings.scene, settings.camera, frames, ignore_missing=ignore_missing, unsaved=unsaved
+    requested_at, queue = time.time(), request.queue
+    with scene_errors_reported(request.blend), Executor() as executor:
+        peer = None if executor.here else running_peer()
+        _check_options(queue, peer)
+        awaited = find_awaited(peer, queue.after) if peer and queue.after else []
+        if peer and awaited and not can_deliver(peer):  # it could not read the scene at the start
+            console.say(sanitize(f"waiting for {awaited[0].label} to complete"))
+            attach(awaited[0].id).result()
+        found = read_scene(executor, request, unsaved)
+        work = rank_last(plan_work(request, found, requested_at), requested_at)
+        for job in find_overlapping(peer, work) if peer else ():
+            console.say(
+                f"the earlier render {job} still writes to {work.folder}, but will not replace the frames of this one; "
+                f"to stop it: meshwit cancel {job}"
             )
-            plan = found.plan
-            runs_scripts = trust and bool(plan.scripts)
-            if plan.scripts and not trust:
-                shown = ", ".join(plan.scripts[:SHOWN_MAX])
-                console.say(f"Python code of the scene does not run without --trust: {shown}")
-            if runs_scripts and queue.borrow:
-                raise CommandError("lenders do not run the Python code of a scene", "leave out --trust or --borrow")
-            if only_plan:
-                show_plan(found.files, queue, "the paths of these files, baked simulations and the rendered frames")
-                return
-            if cut and plan.uncut:
-                raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
-            versions = found.versions if fast else found.versions[:1]
-            devices = found.devices_with(versions, own=runs_scripts)
-            working, summary = found.availability(devices)
-            console.say(summary + "; lenders join as they are found" * queue.borrow)
-            exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
-            settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
-            needed = requirement(versions, plan.needs)
-            work = Work(
-                found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
-                f"mine and ({needed})" if runs_scripts else needed, again, every, cut, working or len(devices),
-            )  # fmt: skip
-            work = _in_order(work, requested_at)
-            if queue.is_scheduled and unsaved is None:
-                work = _watching(work, found.files, requested_at, follows=bool(queue.after) and not queue.every)
-            make = None if executor.here else partial(frames_of_job, work, queue=queue)
-            by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
-            RenderRun(executor, work, partial(found.store, by_frame), make).run()
-    except SceneChangedError as reason:
-        console.say(f"{reason.message}; reading it again")
-        render_scene(
-            file,
-            asked,
-            frames=frames,
-            again=again,
-            every=every,
-            cut=cut,
-            trust=trust,
-            fast=fast,
-            out=out,
-            ignore_missing=ignore_missing,
-            queue=msgspec.structs.replace(queue, at="", after=""),
-        )
-    except PeerError as reason:
-        raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
-    except OSError as reason:
-        raise CommandError(f"{reason.filename or file}: {reason.strerror or reason}") from None
-    except (ValueError, RuntimeError) as reason:
-        raise CommandError(str(reason).replace("Render.Scene(path, ignoreMissing: true)", "--ignore-missing")) from None
-    finally:
-        if unsaved is not None:
-            unsaved.unlink(missing_ok=True)
+        if peer and queue.is_unattended and can_deliver(peer):
+            return _detach(peer, request, work, found, () if unsaved else awaited)
+        details, stored = store_inputs(work, found, is_local=peer is None)
+        progress, began = RenderProgress(shows_files=not as_json), time.monotonic()
+        if peer and (details.numbers or queue.on_end):
+            summary = follow_render(build_request(details, stored, queue), details, progress)
+        else:
+            summary = _render_with_calls(executor, details, stored, queue, progress)
+    if summary.total and not summary.problem:
+        console.say(f"{count_text(summary.total, 'frame')} in {duration_text(time.monotonic() - began)}")
+    return summary
 
 
-def _in_order(work: Work, requested_at: float) -> Work:
-    """Rank a request after all that wrote to its folder, whatever their clocks, and name those that still run."""
-    for job in earlier_renders(work):
-        console.say(
-            f"the earlier render {job} still writes to {work.folder}, but will not replace the frames of this one; "
-            f"to stop it: meshwit cancel {job}"
-        )
-    return msgspec.structs.replace(work, order=max(requested_at, RenderedFrames(work.folder, "").latest_order + 0.001))
+def show_sent_files(request: RenderRequest, unsaved: Path | None, *, as_json: bool) -> None:
+    """List the files that a render would send. Raises CommandError."""
+    with scene_errors_reported(request.blend), Executor() as executor:
+        files = read_scene(executor, request, unsaved).files
+    if as_json:
+        console.show(json.dumps({"files": list(map(str, files))}))
+    else:
+        show_plan(files, request.queue, "the paths of these files, baked simulations and the rendered frames")
 
 
-def _watching(work: Work, files: Sequence[Path], requested_at: float, *, follows: bool) -> Work:
-    """Note the state of a scene's files. The job that it `follows` may already have changed them during reading."""
-    watched = [str(path) for path in files]
-    state = state_of(work.blend, watched)
-    if follows and any(path.stat().st_mtime >= requested_at for path in files):
-        state = ""
-    return msgspec.structs.replace(work, watched=watched, watched_state=state, follows=follows)
+def _check_options(queue: JobOptions, peer: ControlClient | None) -> None:
+    queue.check()
+    needs, timeout_s = parse_needs(msgspec.structs.replace(queue, requires="")), parse_timeout(queue)
+    if peer is not None:
+        if (queue.detach or needs) and not can_deliver(peer):
+            problem = "the peer of this device is too old for --detach, --retries and resources"
+            raise CommandError(problem, "restart it: meshwit down, then meshwit up --background", ExitCode.FAILED)
+    elif queue.is_scheduled:
+        raise CommandError("only a peer can start a render later", "start it: meshwit up --background")
+    elif queue.borrow:
+        raise CommandError(*NEEDS_PEER)
+    elif queue.detach or queue.on_end or timeout_s:
+        raise CommandError("--detach, --on-end and --timeout need a peer", "start it: meshwit up --background")
+
+
+def _detach(
+    peer: ControlClient, request: RenderRequest, work: Work, found: FoundScene, awaited: Sequence[JobView]
+) -> str:
+    writer = next((job for job in awaited if request.ignore_missing or may_change(peer, job, found.files)), None)
+    if writer is None:
+        details, stored = store_inputs(work, found)
+        details = msgspec.structs.replace(details, awaited=[job.id for job in awaited])
+    else:
+        variables = {name: os.environ.get(name) for name in SCENE_VARIABLES}
+        deferred = msgspec.structs.replace(request, queue=msgspec.structs.replace(request.queue, on_end=""))
+        details, stored = RenderDetails(work, deferred=deferred, variables=variables), store_empty_scene()
+        RenderOutput(details).announce_replaced(list(work.names))
+    if (job := detach_on_mesh(build_request(details, stored, request.queue))) is None:
+        raise no_peer_error()
+    if writer is not None:
+        reason = f"{sanitize(writer.label)} may change the scene, so it is read when the render starts"
+        console.say(f"{reason}: that happens only while this device is on")
+        return job
+    try:
+        await_standby(peer, job, console.say)
+    except KeyboardInterrupt:
+        console.say("the scene is still being sent: keep this device on")
+    return job
+
+
+def _render_with_calls(
+    executor: Executor, details: RenderDetails, stored: StoredScene, queue: JobOptions, progress: RenderProgress
+) -> RenderSummary:
+    needs, output = parse_needs(queue) or StreamNeeds(), RenderOutput(details, secrets.token_hex(5))
+    executor = executor.options(requires=details.work.requires, retries=needs.retries, **needs.resources.keywords())
+    if progress.follow(output, make_frames(executor, details.work, stored, details.numbers), executor):
+        return summarize(output, JobState.COMPLETED)
+    executor.cancel()
+    return summarize(output, JobState.FAILED)

@@ -62,6 +62,10 @@ class RecordFeed:
             return terms
         raise PeerError(f"the job {job} has no recorded destination")
 
+    async def list_holders(self, job: str) -> list[PeerId]:
+        """The devices that store a job, those with its latest records first. Raises PeerError if there are none."""
+        return [peer for peer, _ in await self._list_copies(job)]
+
     async def read(self, query: RecordQuery, *, only_own: bool) -> RecordPage:
         """The next page, with its blobs on this device; `only_own` distrusts other people's. Raises PeerError."""
         term = self._replication.term(query.job)

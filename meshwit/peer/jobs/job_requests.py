@@ -92,7 +92,6 @@ class JobRequests:
         self.refuses = False
         self.check_borrowing: Callable[[str], None] = lambda _guest: None
         """Raises PeerError if a job cannot borrow."""
-        self.on_resumed: Callable[[str, Collection[int]], None] = lambda _job, _items: None
         self._compiling = 0
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
@@ -361,7 +360,6 @@ class JobRequests:
             if again is not None or replicated.replication.is_over(job) or await self.needs_person(job):
                 raise
         await replicated.resume(job, again, items)
-        self.on_resumed(job, items or ())
         return job
 
     async def needs_person(self, job: str) -> bool:

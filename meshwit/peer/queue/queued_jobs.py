@@ -29,6 +29,7 @@ from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.policy.roles import GUEST_JOBS_MAX, MeshRole, Right
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.queue.remote_resume import RemoteResume, ResumeCall
 from meshwit.peer.queue.scheduled_jobs import ScheduledJobs
 from meshwit.peer.queue.start_times import AHEAD_MAX_S
 from meshwit.peer.queue.waiting import queue_position, with_waiting
@@ -60,6 +61,7 @@ class QueuedJobs(JobRequests):
         self._bulletin = bulletin
         self._policy = policy
         self._guest_turn = asyncio.Lock()
+        self._remote_resume = RemoteResume(engine, self.deliveries.feed, self._resume_for_peer)
 
     # --- submitting --------------------------------------------------------------------------------------------------
 
@@ -287,6 +289,12 @@ class QueuedJobs(JobRequests):
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """As `JobRequests.resume`; a scheduled job starts now."""
         ticket = self.known_jobs.ticket(job)
+        if ticket is None and not self.scheduled.is_waiting(job):
+            view = next((view for view in await self.jobs(job) if view.id == job and not view.program), None)
+            if view is not None and self._is_guest(view.guest):
+                await self._check_guest_limit(view.guest, job)
+            if view is not None and await self._remote_resume.forward(job, view.submitter_id, again, items):
+                return job
         if ticket is not None and self._is_guest(ticket.guest):
             async with self._guest_turn:
                 await self._check_guest_limit(ticket.guest, job)
@@ -298,6 +306,11 @@ class QueuedJobs(JobRequests):
             raise PeerError("a repeating job starts only at its times", "to run it now, submit it without --every")
         await self._amend(job, plan.ticket, "start", {"start_now": True})
         return job
+
+    async def _resume_for_peer(self, call: ResumeCall) -> None:
+        assert self.engine.replicated is not None
+        self._check_takes_work()
+        await self.engine.replicated.resume(call.job, call.again, call.items)
 
     async def _view(self, job: str) -> JobView:
         found = next((view for view in await self.jobs(job) if view.id == job), None)

@@ -145,10 +145,11 @@ class ScheduledJobs:
         if not self.is_waiting(job):
             view = await self.deliveries.sending.describe_job(job)
             return msgspec.structs.replace(view, awaits_software=self.deliveries.folders.awaits_software(job))
+        spec = (await self._payload(job)).spec  # first, since keepers may change meanwhile
         others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}
         return await self.deliveries.sending.describe(
             job,
-            (await self._payload(job)).spec,
+            spec,
             ready=[device for device, state in others.items() if state.is_ready],
             receiving=self.timetable.list_next_keepers(job, self._online()),
             refused={device: state.error for device, state in others.items() if state.error},
@@ -282,6 +283,11 @@ class ScheduledJobs:
             engine.services.blobs.pin(blob)
         if not job or job in replication.stored_jobs.specs or replication.core.jobs.is_led(job):
             return
+        if renewed := await self.deliveries.renew(spec):
+            if self.timetable.progress(name).cancelled:
+                return
+            spec, payload = renewed.apply_to(spec), msgspec.structs.replace(payload, buffers=renewed.buffers)
+            program = self._replicated.check_leadable(spec)
         roots = tuple(map(Path, payload.roots)) if spec.submitter == engine.me else ()
         if name in self._environments:
             engine.services.worker_service.programs.set_environment(job, self._environments[name])

@@ -18,6 +18,8 @@ RECORD: Final = ".meshwit-frames.json"
 ones."""
 _ORIGIN: Final = "/"
 """Before a file name in the record, for its `FrameOrigin`."""
+_WRITTEN, _REPLACED = "written", "replaced"
+"""What a render did with one version of a file, under the key `NAME/VERSION`."""
 _FORMATS: Final = (
     "png jpe?g exr tiff? webp bmp tga hdr dpx cin jp2 j2c rgb iris "
     "mp4 m4v mkv mov avi webm mpe?g m2v dvd vob ogv ogg flv dv ts"
@@ -56,17 +58,35 @@ class FramePaths:
             raise ValueError(f"{name!r} leads out of {folder!r}")
         return self._base(folder).joinpath(*parts)
 
+    def list_folders(self) -> list[Path]:
+        """The local output folders. Raises ValueError."""
+        return list(map(self._base, self._folders))
+
     def _base(self, folder: str) -> Path:
         plain = folder.replace("\\", "/")
         if self.frames is not None and folder == self._folders[0]:
             return self.frames
         if self._out is not None:
-            return self._out if folder == self._folders[0] else self._out / (PurePosixPath(plain).name or "files")
+            name = PurePosixPath(plain).name.replace(":", "").strip(".") or "files"
+            return self._out if folder == self._folders[0] else self._out / name
         if _DRIVE.match(folder) and not Path(folder).is_absolute():
             raise ValueError(
                 f"the scene writes to {folder}, which is not a folder of this system: choose one with --out"
             )
         return self._home / plain[2:] if plain.startswith("//") else Path(folder)
+
+
+def file_version(path: Path) -> str:
+    """Changes when a file is written; empty if there is none."""
+    try:
+        status = path.stat()
+    except OSError:
+        return ""
+    return f"{status.st_size}-{status.st_mtime_ns}"
+
+
+def _version_key(path: Path) -> str:
+    return f"{path.name}/{file_version(path)}"
 
 
 class FrameOrigin(NamedTuple):
@@ -117,7 +137,12 @@ class RenderedFrames:
 
     def is_made(self, path: Path) -> bool:
         """True if the frame exists and was rendered from the same scene and settings."""
-        return self._made.get(path.name) == self._source and path.is_file()
+        is_restored = self._made.get(_version_key(path)) == _REPLACED  # as by `meshwit undo`
+        return self._made.get(path.name) == self._source and path.is_file() and not is_restored
+
+    def knows_version(self, path: Path) -> bool:
+        """True if a file has not changed since some render wrote it, or began to replace it."""
+        return _version_key(path) in self._made
 
     def origin(self, name: str) -> FrameOrigin:
         """Where the file of this name came from; empty if that is unknown."""
@@ -139,7 +164,8 @@ class RenderedFrames:
     def claim(self, path: Path, origin: FrameOrigin) -> None:
         """Note that a file is about to be replaced. Raises OSError."""
         order = max(origin.order, self.origin(path.name).order) if self.is_made(path) else origin.order
-        self._append({path.name: None, _ORIGIN + path.name: origin._replace(order=order)})
+        replaced = {_version_key(path): _REPLACED} if path.exists() else {}
+        self._append({path.name: None, _ORIGIN + path.name: origin._replace(order=order), **replaced})
 
     def keep(self, paths: Iterable[Path], origin: FrameOrigin) -> None:
         """Protect existing frames from earlier renders. Raises OSError."""
@@ -148,7 +174,7 @@ class RenderedFrames:
 
     def made(self, path: Path) -> None:
         """Note a frame. Raises OSError."""
-        self._append({path.name: self._source})
+        self._append({path.name: self._source, _version_key(path): _WRITTEN})
 
     def _append(self, entries: dict[str, Any]) -> None:
         self._made |= entries
