@@ -176,7 +176,14 @@ async def running_parts(
         monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
         deliveries = DeliveryService(engine, parts.bulletin, home.folder, profile.folder)
         scheduled = ScheduledJobs(
-            engine, parts.bulletin, parts.policy, parts.online, parts.roster.stores_jobs, event_feed.tell, deliveries
+            engine,
+            parts.bulletin,
+            parts.policy,
+            online=parts.online,
+            stores_jobs=parts.roster.stores_jobs,
+            report=event_feed.tell,
+            deliveries=deliveries,
+            home=home.folder,
         )
         jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
         jobs.listen(links)

@@ -17,10 +17,10 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing import confirm_borrowing
 from meshwit.client.render.followed_renders import collect_renders
 from meshwit.client.render.render_report import RenderProgress, RenderSummary
-from meshwit.client.render.render_work import CUTS, RenderRequest
 from meshwit.client.render.scene_reading import scene_errors_reported
 from meshwit.client.render.scene_rendering import render_scene, show_sent_files
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.plugins.blender.render_work import CUTS, RenderRequest
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
 
 app = CommandLine()

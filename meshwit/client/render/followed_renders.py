@@ -21,13 +21,13 @@ from meshwit.client.render.frame_delivery import open_destination, read_frames
 from meshwit.client.render.legacy_renders import collect_legacy, follow_legacy
 from meshwit.client.render.other_jobs import list_pending_renders
 from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
-from meshwit.client.render.render_work import RenderDetails
 from meshwit.events import JobWaiting
 from meshwit.model.display_text import sanitize
 from meshwit.model.incidents import waiting_text
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import UNFINISHED
+from meshwit.plugins.blender.render_work import RenderDetails
 
 
 def follow_render(request: JobRequest, details: RenderDetails, progress: RenderProgress) -> RenderSummary:

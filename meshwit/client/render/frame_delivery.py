@@ -17,11 +17,11 @@ from meshwit.client.render.frame_ledger import LEDGER_FILE, FrameLedger
 from meshwit.client.render.frame_saving import rank_last
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.client.render.render_report import RenderSummary, say_failure, summarize
-from meshwit.client.render.render_work import FrameResult, RenderDetails
 from meshwit.client.render.scene_finding import first_line
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
 from meshwit.plugins.blender.frame_files import ARCHIVE, unbundle_files
+from meshwit.plugins.blender.render_work import FrameResult, RenderDetails
 
 _BRANCH: Final = 2
 """In the path of a step of `SCRIPT_OF_PARTS`, the position of its frame's index: after the loop's site and counter."""

@@ -20,7 +20,6 @@ from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.mesh import MeshJob, running_peer
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
-from meshwit.client.render.render_work import FrameResult, OutputBaseline, RenderDetails, TypedBlobRef, Work
 from meshwit.client.render.scene_finding import first_line
 from meshwit.events import FilesMade, ItemFailed
 from meshwit.outcome import JobState
@@ -30,6 +29,7 @@ from meshwit.peer.control.runtime_file import home_folder, write_private
 from meshwit.peer.delivery.legacy_renders import FOLDER
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.blender.frame_files import unbundle_files
+from meshwit.plugins.blender.render_work import FrameResult, OutputBaseline, RenderDetails, TypedBlobRef, Work
 from meshwit.system.shared_files import remove_file
 
 RETRY_S: Final = 30 * 86_400.0

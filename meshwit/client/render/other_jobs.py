@@ -9,13 +9,13 @@ from pathlib import Path
 from meshwit.client import session
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.delivery.recorded_job import RecordedJob
-from meshwit.client.render.render_work import RenderDetails, Work
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.model.delivery import JobKind
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import SCHEDULED, UNFINISHED, JobView
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.plugins.blender.render_work import RenderDetails, Work
 
 
 def list_pending_renders(peer: ControlClient) -> list[JobView]:

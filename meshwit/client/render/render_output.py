@@ -18,10 +18,10 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.mesh import running_peer
 from meshwit.client.render.frame_ledger import DeliveredFrame, FrameLedger
 from meshwit.client.render.frame_saving import FrameSaver
-from meshwit.client.render.render_work import FrameResult, OutputBaseline, RenderDetails, TypedBlobRef, refer_to
 from meshwit.client.render.scene_finding import result_of
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.frame_paths import RenderedFrames, file_version
+from meshwit.plugins.blender.render_work import FrameResult, OutputBaseline, RenderDetails, TypedBlobRef, refer_to
 
 
 class RenderOutput:

@@ -16,9 +16,9 @@ from meshwit.client.errors import ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.render.frame_ledger import DeliveredFrame
 from meshwit.client.render.render_output import RenderOutput
-from meshwit.client.render.render_work import FrameResult
 from meshwit.model.display_text import count_text, one_line, sanitize
 from meshwit.outcome import JobState
+from meshwit.plugins.blender.render_work import FrameResult
 
 FAILED_MAX: Final = 3
 """If this many frames fail before any succeeds, assume a broken scene and skip the rest."""

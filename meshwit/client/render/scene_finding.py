@@ -17,7 +17,6 @@ from meshwit.client import console
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
-from meshwit.client.render.render_work import RenderRequest
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.views import PeerView
@@ -25,6 +24,7 @@ from meshwit.plugins.blender.blend_file import find_strings, version_of
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
 from meshwit.plugins.blender.installations import blender_capabilities, blender_for, installed_blenders
 from meshwit.plugins.blender.projects import find_project
+from meshwit.plugins.blender.render_work import RenderRequest
 from meshwit.plugins.blender.scene_archive import (
     SHOWN_MAX,
     UsedFiles,

@@ -13,11 +13,11 @@ from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.render.render_output import RenderOutput
-from meshwit.client.render.render_work import RenderDetails, RenderRequest, Work, refer_to
 from meshwit.client.render.scene_finding import FoundScene, find_scene, join_requirements
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.plugins.blender.installations import close_blender
+from meshwit.plugins.blender.render_work import RenderDetails, RenderRequest, Work, refer_to
 from meshwit.plugins.blender.scene_archive import SHOWN_MAX
 from meshwit.plugins.blender.stored_scenes import StoredScene
 from meshwit.plugins.blender.version_choice import requirement

@@ -28,7 +28,6 @@ from meshwit.client.render.frame_saving import rank_last
 from meshwit.client.render.other_jobs import find_awaited, find_overlapping, may_change
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
-from meshwit.client.render.render_work import RenderDetails, RenderRequest, Work
 from meshwit.client.render.scene_finding import FoundScene
 from meshwit.client.render.scene_reading import (
     plan_work,
@@ -42,6 +41,7 @@ from meshwit.model.job_options import JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.views import JobView
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
+from meshwit.plugins.blender.render_work import RenderDetails, RenderRequest, Work
 from meshwit.plugins.blender.stored_scenes import StoredScene
 
 SCENE_VARIABLES: Final = "BLENDER_OCIO", "OCIO", "MESHWIT_BLENDER"

@@ -21,6 +21,7 @@ from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.views import SCHEDULED
 from meshwit.peer.delivery.delivery_service import DeliveryService
+from meshwit.peer.delivery.input_renewal import renew_inputs
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.delivery.private_parts import PrivateJobParts
 from meshwit.peer.engine import JobEngine
@@ -65,6 +66,7 @@ class ScheduledJobs:
         stores_jobs: Callable[[PeerId], bool],
         report: Callable[[str, str], None],
         deliveries: DeliveryService,
+        home: Path,
     ) -> None:
         assert engine.replicated is not None
         self.timetable = Timetable(bulletin.replica, policy, stores_jobs)
@@ -72,6 +74,7 @@ class ScheduledJobs:
         self.deliveries = deliveries
         self._environments: dict[str, CallerEnvironment] = {}
         self._engine = engine
+        self._home = home
         self._replicated = engine.replicated
         self._bulletin = bulletin
         self._policy = policy
@@ -283,9 +286,11 @@ class ScheduledJobs:
             engine.services.blobs.pin(blob)
         if not job or job in replication.stored_jobs.specs or replication.core.jobs.is_led(job):
             return
-        if renewed := await self.deliveries.renew(spec):
+        if spec.submitter == engine.me and (renewed := await renew_inputs(spec.delivery, self._home)):
             if self.timetable.progress(name).cancelled:
                 return
+            private = self.deliveries.private.find(name) or PrivateJobParts()
+            self.deliveries.register(job, renewed.terms, JobOptions(detach=True), private)
             spec, payload = renewed.apply_to(spec), msgspec.structs.replace(payload, buffers=renewed.buffers)
             program = self._replicated.check_leadable(spec)
         roots = tuple(map(Path, payload.roots)) if spec.submitter == engine.me else ()
