@@ -197,3 +197,18 @@ def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
         done = shell("head -c 60M /dev/urandom > big; each 'sleep 2; cksum < big; : {}' ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
         assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr
+
+
+@long
+def test_lookups_behind_prefetched_blocks_count_as_waiting():
+    """The other device is late, and is sent the file that the first two runs have read while it only looks up names."""
+    with desk_of(2, "--slots", "1") as desk:
+        del desk.caller.variables[RECALL_VARIABLE]
+        slow = "tbf rate 8mbit burst 8mb latency 200ms"
+        desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
+        shell = desk.shell("work")
+        shell("head -c 60M /dev/urandom > big; mkdir d{1..40}")
+        late = '[ $(readlink /proc/self/ns/net) = "$NET" ] || { sleep 8; for d in d*; do test -e $d/x; done; }'
+        done = shell(f"export NET=$(readlink /proc/self/ns/net); each 'sleep 2; {late}; cksum < big; : {{}}' ::: 1 2 3")
+        assert done.stdout == shell("cksum < big").stdout * 3
+        assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr
