@@ -166,6 +166,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         is_complete: they include all entries of the folder.
         suggested: blocks that this device will probably need.
         is_home_idle: the caller's device could start a task of the job at once.
+        was_queued: it had to wait behind blocks that were on their way to this device.
     """
 
     fault: ViewFault | None = None
@@ -177,6 +178,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     data: bytes = b""
     suggested: list[FileBlocks] = []
     is_home_idle: bool = False
+    was_queued: bool = False
 
 
 def count_blocks(size: int) -> int:

@@ -53,7 +53,8 @@ STALL_S: Final = 0.2
 """A task that has waited for files this long, and for most of its time, is given back to an idle caller."""
 STALL_S_MAX: Final = 30.0
 DISTANT_S: Final = 0.005
-"""Lookups count as waiting only if even the fastest has taken longer. Otherwise a busy device has delayed them."""
+"""Lookups count as waiting only if even the fastest has taken longer, or if they queued behind blocks. Otherwise a busy
+device has delayed them."""
 _KNOWN_MAX: Final = 200_000
 _STREAMS_MAX: Final = 1000
 
@@ -239,7 +240,7 @@ class RemoteFiles:
         now = time.monotonic()
         if isinstance(query, ExaminePaths):
             self._fastest_lookup_s = min(self._fastest_lookup_s, now - began)
-            if self._fastest_lookup_s < DISTANT_S:
+            if self._fastest_lookup_s < DISTANT_S and not answer.was_queued:
                 return answer
         self.stalled_s += now - began
         is_stalled = max(STALL_S, (now - self._began) / 2) < self.stalled_s < STALL_S_MAX

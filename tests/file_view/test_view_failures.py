@@ -209,6 +209,7 @@ def test_lookups_behind_prefetched_blocks_count_as_waiting():
         shell = desk.shell("work")
         shell("head -c 60M /dev/urandom > big; mkdir d{1..40}")
         late = '[ $(readlink /proc/self/ns/net) = "$NET" ] || { sleep 8; for d in d*; do test -e $d/x; done; }'
-        done = shell(f"export NET=$(readlink /proc/self/ns/net); each 'sleep 2; {late}; cksum < big; : {{}}' ::: 1 2 3")
+        (shell.folder / "late").write_text(late)
+        done = shell("export NET=$(readlink /proc/self/ns/net); each 'sleep 2; sh late; cksum < big; : {}' ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
         assert "waited for files while this device was idle" in done.stderr and "3 on d0" in done.stderr

@@ -166,7 +166,8 @@ class ViewService:
         if isinstance(query, NeedBlobs):
             failure = await self._fetch(query.blobs, [step.leader])
             return _fail(f"lacks its input: {failure}") if failure else ViewAnswer()
-        return await self._ask(step, query)
+        was_queued = step.in_transit > 0
+        return msgspec.structs.replace(await self._ask(step, query), was_queued=was_queued)
 
     async def _ask(self, step: _Step, query: ViewQuery) -> ViewAnswer:
         numbers, item, is_commit = step.numbers, None, isinstance(query, CommitChanges)
