@@ -20,10 +20,12 @@ if TYPE_CHECKING:
     from meshwit import aio, control
     from meshwit.client.each.python_api import each
     from meshwit.client.executor.executor import Executor, map
+    from meshwit.client.executor.named_maps import MapJob, fetch
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
-    from meshwit.client.training.group import TrainingError, train
+    from meshwit.client.training.group import TrainingError
+    from meshwit.client.training.python_api import train
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
     from meshwit.lang.program import Program
     from meshwit.model.parameters import ParameterError
@@ -37,6 +39,8 @@ _HOMES = {
     "Executor": "meshwit.client.executor.executor",
     "TaskError": "meshwit.client.task_errors",
     "map": "meshwit.client.executor.executor",
+    "MapJob": "meshwit.client.executor.named_maps",
+    "fetch": "meshwit.client.executor.named_maps",
     "Diagnostic": "meshwit.lang.diagnostics",
     "JobView": "meshwit.peer.control.views",
     "PeerView": "meshwit.peer.control.views",
@@ -52,7 +56,7 @@ _HOMES = {
     "attach": "meshwit.client.mesh",
     "compile": "meshwit.client.session",
     "each": "meshwit.client.each.python_api",
-    "train": "meshwit.client.training.group",
+    "train": "meshwit.client.training.python_api",
     "TrainingError": "meshwit.client.training.group",
     "jobs": "meshwit.client.mesh",
     "peers": "meshwit.client.mesh",
@@ -67,6 +71,7 @@ __all__ = [
     "JobError",
     "JobState",
     "JobView",
+    "MapJob",
     "MeshJob",
     "Outcome",
     "ParameterError",
@@ -82,6 +87,7 @@ __all__ = [
     "compile",
     "control",
     "each",
+    "fetch",
     "jobs",
     "map",
     "peers",

@@ -189,6 +189,8 @@ class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
     job: str
 
 
+ENDLESS_WAIT_MS: Final = 2**31 - 1
+"""A wait of this length stands for work outside the script, which its text names."""
 FOR_CLUSTER: Final = "for a peer of the cluster"
 """Starts the reason of a job that cannot continue without one."""
 

@@ -15,8 +15,15 @@ DEFAULT_BYTES_MAX: Final = 20 * 10**9
 """Room for two or three environments with a CUDA stack."""
 THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED")))
 FOLDER: Final = "folder"
+SENT_PREFIX: Final = "sent:"
+"""With the hash of its `sent_packages`, this replaces the `folders` of a caller whose device is away."""
 _Word = Annotated[str, msgspec.Meta(pattern=r"\A\w[\w.+!-]*\Z")]
 """Safe in file names and arguments."""
+
+
+def find_sent_archive(folders: tuple[str, ...]) -> str:
+    """The hash that a caller's folders stand for; empty for real ones."""
+    return folders[0].removeprefix(SENT_PREFIX) if folders and folders[0].startswith(SENT_PREFIX) else ""
 
 
 class BuildError(Exception):

@@ -35,7 +35,9 @@ from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.delivery.delivery_service import DeliveryService
+from meshwit.peer.delivery.python_jobs import PythonJobs
 from meshwit.peer.delivery.routes import delivery_routes
+from meshwit.peer.delivery.training_jobs import TrainingJobs
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.exchange.service import ExchangeService
 from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
@@ -175,6 +177,8 @@ async def running_parts(
         )
         monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
         deliveries = DeliveryService(engine, parts.bulletin, home.folder, profile.folder)
+        python_jobs = PythonJobs(engine, deliveries.private)
+        trainings = TrainingJobs(engine, deliveries.folders, home.folder)
         scheduled = ScheduledJobs(
             engine,
             parts.bulletin,
@@ -217,12 +221,14 @@ async def running_parts(
                 *people_routes(parts.people, jobs, parts.limits),
                 *upload_routes(jobs, engine.blobs),
                 *delivery_routes(deliveries, scheduled),
+                *python_jobs.routes,
                 *exchange.routes,
             ],
             usage=monitor.usage,
         )
         await control.start()
         stack.push_async_callback(control.close)
+        stack.push_async_callback(trainings.close)
         parts.spawn(deliveries.run())
         yield parts, exchange
 

@@ -39,6 +39,8 @@ from meshwit.pycall.pickling.native_paths import loads
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
 """Larger result buffers are sent as blobs."""
+RECORDED_BYTES_MAX: Final = 256 * 1024
+"""The same for a stored map, whose leader keeps all other results in memory."""
 REASON_BYTES_MAX: Final = 64 * 1024
 """Larger exceptions are sent like results and are final: no other device retries the call."""
 SMALL_FUNCTIONS_MAX: Final = 256
@@ -90,6 +92,18 @@ class Python(Controller):
                 raise PickledError(reason.with_traceback(_inner(reason)), head) from None
             return False, head, parts
 
+    @activity(requires="mine")
+    def CallStored(self, context: Context, call: Object) -> Object:
+        """Makes one call of a named `meshwit.map`. Scripts cannot use it."""
+        if not (context.for_program and context.own):
+            raise PermissionError("the modules and variables of the map's caller are not available")
+        _label, *pickles = call
+        has_returned, head, parts = self.CallPickled(context, *pickles)
+        head, parts = with_short_head(head, parts, RECORDED_BYTES_MAX) if not parts else (head, parts)
+        is_inline = [isinstance(part, Blob) or len(part) <= RECORDED_BYTES_MAX for part in parts]
+        stored = [part if inline else context.blobs.put(part) for part, inline in zip(parts, is_inline, strict=True)]
+        return has_returned, head, stored
+
 
 def with_own_arrays(value: Any) -> Any:
     """A plain value with its received arrays replaced by writable copies."""
@@ -140,9 +154,9 @@ def pickled(value: object, dumps: Callable[..., bytes] = pickle.dumps) -> tuple[
     return head, [each.raw() for each in buffers]
 
 
-def with_short_head(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
+def with_short_head(head: bytes, buffers: list[memoryview], bytes_max: int = 0) -> tuple[bytes, list[memoryview]]:
     """Wrap a very large pickle as a buffer of another pickle, since only buffers can be sent as blobs."""
-    return (head, buffers) if len(head) <= ALONE_BYTES_MAX else pickled(_Enclosed(head, buffers))
+    return (head, buffers) if len(head) <= (bytes_max or ALONE_BYTES_MAX) else pickled(_Enclosed(head, buffers))
 
 
 class _Enclosed:

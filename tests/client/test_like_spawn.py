@@ -84,7 +84,10 @@ class Geo:
 
 with meshwit.Executor() as executor:
     print(executor.submit(lambda: pandas.DataFrame().geo).exception().__notes__[0])
-    print(executor.submit(abs, executor.submit(abs, -1)).exception().__notes__[0])
+    try:
+        list(executor.map(abs, [executor.submit(abs, -1)]))
+    except TypeError as error:
+        print(error.__notes__[0])
 """
 
 

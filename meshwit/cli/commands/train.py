@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
+import sys
 from pathlib import Path
 from typing import Annotated
 
 import click
+import msgspec
 
-from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.local_peer import errors_reported
+from meshwit.cli.command_line import Argument, CommandLine, Option, Without
+from meshwit.cli.local_peer import AsJson, errors_reported
 from meshwit.client.each.printing import say
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.option_keywords import check_job_options
 from meshwit.client.training import group
+from meshwit.client.training.python_api import train_attached
+from meshwit.client.training.training_plan import UNSUPPORTED, TrainingPlan
+from meshwit.client.training.training_submission import submit_training
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 
 app = CommandLine()
 
@@ -26,7 +35,6 @@ def train(
     min_processes: Annotated[int, Option(min=1, metavar="N", help="The smallest group that continues.")] = 1,
     cores: Annotated[int, Option(min=0, metavar="N", help="Cores per process; by default all, shared equally.")] = 0,
     gpu: Annotated[bool, Option("--gpu", help="Give each process a GPU.")] = False,
-    requires: Annotated[str, Option(metavar="CONDITION", help="Use only such devices.")] = "",
     include: Annotated[
         list[str] | None, Option("--with", metavar="PATH", help="Also send this file or folder.")
     ] = None,
@@ -34,18 +42,40 @@ def train(
         list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
     ] = None,
     restarts: Annotated[int, Option(min=0, metavar="N", help="Restart at most N times after lost devices.")] = 10,
+    as_json: AsJson = False,
+    queue: Annotated[JobOptions, Without(*UNSUPPORTED)] = NO_OPTIONS,
 ) -> None:
     """Run a script that is written for torchrun on your devices.
 
     Each process gets RANK, WORLD_SIZE, MASTER_ADDR and the other variables of torchrun. Files that it writes come back
     to this folder. If a device is lost, the group restarts on the others, and the script loads its own checkpoint.
+    With --detach, that includes this device. Resources count per process; --timeout and --retries count for the group.
     """
+    plan = TrainingPlan(
+        script=str(script),
+        arguments=arguments or [],
+        processes=processes,
+        min_processes=min_processes,
+        include=include or [],
+        local=local or [],
+        restarts=restarts,
+        options=msgspec.structs.replace(queue, cores=cores, gpus=queue.gpus or int(gpu)),
+    )
+    with errors_reported(as_json):
+        _start(plan, as_json=as_json)
+
+
+def _start(plan: TrainingPlan, *, as_json: bool) -> None:
     try:
-        with errors_reported(False):
-            group.train(
-                script, *(arguments or ()), processes=processes, min_processes=min_processes, cores=cores, gpu=gpu,
-                requires=requires, include=include or (), local=local or (), restarts=restarts, report=say,
-            )  # fmt: skip
+        check_job_options(plan.options)
+        if plan.options.is_unattended:
+            job = submit_training(plan, say)
+            print(json.dumps({"id": job}) if as_json else job)
+            return
+        with contextlib.redirect_stdout(sys.stderr if as_json else sys.stdout):
+            devices = train_attached(plan, say)
+        if as_json:
+            print(json.dumps({"state": "completed", "devices": devices}))
     except group.TrainingError as error:
         raise CommandError(str(error), code=ExitCode.FAILED) from None
     except (OSError, ValueError) as error:

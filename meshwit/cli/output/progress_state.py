@@ -70,6 +70,8 @@ class ProgressState(msgspec.Struct):
                 self.job = one_line(event.job, _NAME_CHARS)
             case events.StatementReached():
                 self.now_doing = f"line {event.line}: {one_line(event.text, 80)}"
+            case events.Waited(duration_ms=events.ENDLESS_WAIT_MS):
+                self.now_doing = one_line(event.text, 60)
             case events.Waited():
                 why = one_line(event.text, 60)
                 self.now_doing = f"waiting {duration_text(event.duration_ms / 1000)}" + (f": {why}" if why else "")

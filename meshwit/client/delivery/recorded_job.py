@@ -83,25 +83,44 @@ class RecordedJob:
 
     def read_records(self, *, changes: bool, on_wait: Callable[[], object]) -> Iterator[tuple[int, LogRecord]]:
         """All records with their epochs, until the job has ended. After a change of leader, earlier ones come again."""
-        self._cursor, self.state = RecordCursor(), None
+        self.rewind()
         pause_s = POLL_S[0]
         while self.state is None:
-            page = self._read_page(RecordQuery(self.id, self._cursor, changes), on_wait)
+            pause_s = min(1.2 * pause_s, POLL_S[1])
+            for record in self._read_new_records(changes=changes, on_wait=on_wait):
+                pause_s = POLL_S[0]
+                yield record
+            if self.state is None:
+                on_wait()
+                time.sleep(pause_s)
+
+    def rewind(self) -> None:
+        """Make the next read start at the first record."""
+        self._cursor, self.state = RecordCursor(), None
+
+    def read_items(self, on_wait: Callable[[], object] = lambda: None) -> Iterator[RecordedItem | RedoneItem]:
+        """As `read_records`, for the items of Grid steps. An item can come several times; the last time counts."""
+        return self._decode_items(self.read_records(changes=False, on_wait=on_wait))
+
+    def read_new_items(self) -> Iterator[RecordedItem | RedoneItem]:
+        """As `read_items`, but only those since the last read, without waiting for more."""
+        return self._decode_items(self._read_new_records(changes=False, on_wait=lambda: None))
+
+    def _read_new_records(self, *, changes: bool, on_wait: Callable[[], object]) -> Iterator[tuple[int, LogRecord]]:
+        while True:
+            page = self._read_page(RecordQuery(self.id, self._cursor, changes, only_own=self.terms.is_private), on_wait)
             records = page.records
             if page.stored is not None:
                 records = msgspec.msgpack.decode(self.store.view(page.stored[0]), type=list[PagedRecord])
             for record in records:
                 yield record.epoch, LogRecord(decode_body(record.body), record.buffers)
             self._cursor, self.state, self.error = page.cursor, page.state, page.error
-            pause_s = POLL_S[0] if records else min(1.2 * pause_s, POLL_S[1])
-            if not (page.has_more or page.state):
-                on_wait()
-                time.sleep(pause_s)
+            if page.state or not page.has_more:
+                return
 
-    def read_items(self, on_wait: Callable[[], object] = lambda: None) -> Iterator[RecordedItem | RedoneItem]:
-        """As `read_records`, for the items of Grid steps. An item can come several times; the last time counts."""
+    def _decode_items(self, records: Iterator[tuple[int, LogRecord]]) -> Iterator[RecordedItem | RedoneItem]:
         codec = LazyCodec()
-        for epoch, record in self.read_records(changes=False, on_wait=on_wait):
+        for epoch, record in records:
             if isinstance(body := record.body, DecisionRecord) and body.again:
                 yield from (RedoneItem(body.path, number, epoch) for number in body.items.numbers)
             elif isinstance(body, ResultsRecord):

@@ -31,10 +31,11 @@ from meshwit.client.task_errors import exception_of, task_error
 from meshwit.client.working_alone import in_task, warn_unusable_members, warn_working_alone
 from meshwit.codec import CodecError
 from meshwit.environments.caller import describe_caller, source_packages
-from meshwit.environments.descriptions import DeclaredNeeds
+from meshwit.environments.descriptions import CallerPython, DeclaredNeeds
 from meshwit.file_view.support import require_local_paths
 from meshwit.lazy import lazy_module
 from meshwit.model.input_text import describe_call
+from meshwit.model.job_options import JobOptions
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.job_messages import OpenStream
@@ -177,6 +178,12 @@ class CallStreams:
         """The needs of a script that the calls start, which replace those of this program."""
         self.local_paths: tuple[bytes, ...] = ()
         """These are each device's own."""
+        self.queue: JobOptions | None = None
+        """Gives the calls a title and a place in the queue."""
+        self.sent_python: CallerPython | None = None
+        """That of an absent caller for whom this program stands in. No view can show it."""
+        self.part_of = ""
+        """See `OpenStream`."""
         self._lock = threading.Lock()
         self._streams: dict[tuple[CallForm, StreamNeeds], tuple[CallerSnapshot, Stream]] = {}
         """Each stream with the caller snapshot it was opened for."""
@@ -250,6 +257,12 @@ class CallStreams:
         submitted = iter(stream.submit_many([found[at] for at in good], places, labels))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
+    def capture(self, series: CallSeries) -> None:
+        """Take the function's globals and the caller's state now, for later calls. Raises pickling errors."""
+        if callable(series.function):
+            series.packed = self._functions.packed(series.function)
+            self._stream(self._form_for(series.packed), series.needs, series.snapshot)
+
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
         """Run `map` calls from index `first` as one task; None if they must run individually."""
         packed = series.packed
@@ -291,6 +304,12 @@ class CallStreams:
         if stream.takes_blobs:
             self._arrays.share([sent])
         return stream.submit_many([(call, sent)], labels=() if self.here else [ItemLabel(0, 0, "")])[0]
+
+    def announce(self, tasks: int) -> Stream:
+        """Show that this many tasks are waiting, until the stream is closed. Clusters start peers for them."""
+        stream = self._stream(INTERNAL, StreamNeeds())
+        stream.report(total=tasks)
+        return stream
 
     def close(self, *, cancel_waiting: bool = False) -> None:
         """Stop accepting calls; `cancel_waiting` cancels unsent ones."""
@@ -449,6 +468,8 @@ class CallStreams:
             python = describe_caller(own_module_names(), self.declared, sends_bytecode=sends_bytecode)
             members, uses_gpu = self._peer.peers() if self._peer else [], bool(needs.resources.gpu_count)
             view = _view_offer.offer_python(needs.requires, members, python, uses_gpu=uses_gpu) if members else None
+            if self.sent_python is not None:
+                python, view = self.sent_python, None
             calling = msgspec.structs.replace(calling, python=python, view=view, local_paths=self.local_paths)
         if self._peer is None:
             return session.stream(
@@ -461,7 +482,8 @@ class CallStreams:
         asked = OpenStream(
             activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
             cores=taken.cores, memory_bytes=taken.memory_bytes, resources=taken,
-            calling=calling and self._shortened(calling),
+            calling=calling and store_large_fields(calling, self._blobs), queue=self.queue,
+            part_of="" if form.is_internal else self.part_of,
         )  # fmt: skip
         return remote_streams.open_stream(self._peer, asked, self._codec)
 
@@ -481,15 +503,6 @@ class CallStreams:
             return program
         identity, sources = locate(tempfile.gettempdir()).identity, source_packages() if program.packages else {}
         return msgspec.structs.replace(program, temporary_identity=identity, source_packages=sources)
-
-    def _shortened(self, program: CallingProgram) -> CallingProgram:
-        """The caller's description for a peer message, with large fields as blobs."""
-        for name in ("settings", "values", "initializer"):
-            if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
-                blob = self._blobs.put(data)
-                stored = program.stored | {name: (blob.hash, blob.size)}
-                program = msgspec.structs.replace(program, stored=stored, **{name: b""})
-        return program
 
     def _kept(self, archive: bytes) -> Blob:
         """Store the caller's module archive for other devices. If the disk is full they get none and cannot help."""
@@ -512,6 +525,16 @@ class CallStreams:
             self._broken = fault.message
             logging.getLogger("concurrent.futures").critical("%s\n%s", self._broken, fault.traceback)
         return BrokenExecutor(self._broken)
+
+
+def store_large_fields(program: CallingProgram, blobs: BlobStore) -> CallingProgram:
+    """The caller's description for a peer message, with large fields as blobs."""
+    for name in ("settings", "values", "initializer"):
+        if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
+            blob = blobs.put(data)
+            stored = program.stored | {name: (blob.hash, blob.size)}
+            program = msgspec.structs.replace(program, stored=stored, **{name: b""})
+    return program
 
 
 def _named_items(function: object, calls: list[Call]) -> list[Any]:

@@ -18,8 +18,9 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Executor as FuturesExecutor
 from concurrent.futures import Future
+from functools import partial
 from types import TracebackType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal, overload
 
 import msgspec
 
@@ -32,15 +33,26 @@ from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.executor.call_streams import NO_PICKLE as NO_PICKLE
 from meshwit.client.executor.call_streams import Call, CallSeries, CallStreams
+from meshwit.client.executor.dependent_calls import DependentCalls, has_futures
 from meshwit.client.executor.map_runs import AHEAD_MAX as AHEAD_MAX
 from meshwit.client.executor.map_runs import CHUNK as CHUNK
 from meshwit.client.executor.map_runs import CHUNK_MAX as CHUNK_MAX
 from meshwit.client.executor.map_runs import MapRun
 from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.client.jobs.option_keywords import BORROWING, read_job_options
 from meshwit.file_view.support import resolve_local_paths
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.lazy import lazy_module
+from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
 from meshwit.pycall.routing import import_name as import_name
 from meshwit.pycall.worker.grouped_calls import FlatCalls
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from meshwit.client.executor import named_maps
+    from meshwit.client.executor.named_maps import MapJob
+else:
+    named_maps = lazy_module("meshwit.client.executor.named_maps")
 
 Function = str | Callable[..., Any]
 _AHEAD_SHARE_MAX: Final = 1 / 16
@@ -109,6 +121,7 @@ class Executor(FuturesExecutor):
         )
         self._tasks_max = max_workers
         self._lock = threading.Lock()
+        self._dependent = DependentCalls()
         self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
         self.on_demand = False
@@ -174,6 +187,9 @@ class Executor(FuturesExecutor):
     def submit(self, fn: Function, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run a call and return its future.
 
+        An argument may be a future, or a list, tuple or dict of futures. The call then waits and gets their results.
+        It fails or is cancelled with any of them.
+
         Args:
             fn: any function, or the name of an activity.
             args: positional arguments of the call.
@@ -185,7 +201,20 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(CallSeries(fn, self._needs), [(args, kwargs)])[0]
+        self._dependent.check_open()
+        series = CallSeries(fn, self._needs)
+        if not has_futures((*args, *kwargs.values())):
+            return self._submit(series, [(args, kwargs)])[0]
+        try:
+            self._streams.capture(series)
+            future = self._dependent.add(
+                (args, kwargs), lambda call: self._submit(series, [call])[0], copies=callable(fn)
+            )
+        except Exception as reason:  # pickle can raise anything
+            future = Future()
+            future.set_exception(reason)
+        _finish_at_exit(self)
+        return future
 
     def map(
         self,
@@ -240,8 +269,9 @@ class Executor(FuturesExecutor):
             self._runs.clear()
         for run in runs if not cancel_futures else ():
             run.finish()
-        self._streams.close(cancel_waiting=cancel_futures)
+        self._dependent.close(partial(self._streams.close, cancel_waiting=cancel_futures), cancel=cancel_futures)
         if wait:
+            self._dependent.wait()
             self._streams.wait()
             _open_executors.discard(self)
 
@@ -250,7 +280,7 @@ class Executor(FuturesExecutor):
         _open_executors.discard(self)
         with self._lock:
             self._runs.clear()
-        self._streams.cancel()
+        self._dependent.close(self._streams.cancel, cancel=True)
 
     @property
     def slots(self) -> int:
@@ -305,20 +335,52 @@ def _finish_all() -> None:
         executor.shutdown()
 
 
-def map(fn: Function, /, *iterables: Iterable[Any], timeout: float | None = None, here: bool = False) -> Iterator[Any]:
+@overload
+def map(fn: Function, /, *iterables: Iterable[Any], detach: Literal[True], **options: Any) -> MapJob: ...
+@overload
+def map(fn: Function, /, *iterables: Iterable[Any], at: str | datetime, **options: Any) -> MapJob: ...
+@overload
+def map(fn: Function, /, *iterables: Iterable[Any], after: object, **options: Any) -> MapJob: ...
+@overload
+def map(fn: Function, /, *iterables: Iterable[Any], **options: Any) -> Iterator[Any]: ...
+def map(
+    fn: Function,
+    /,
+    *iterables: Iterable[Any],
+    timeout: float | None = None,
+    here: bool = False,
+    name: str = "",
+    **options: Any,
+) -> Iterator[Any] | MapJob:
     """The results of a function or activity over items, in order, computed on the mesh on demand.
+
+    With `name`, `detach`, `at`, `after` or `on_end`, the map is a stored job that outlives this program. Calling a
+    named map again computes only what is missing or has changed.
 
     Args:
         fn: any function, or the name of an activity.
-        iterables: the arguments; may be endless.
-        timeout: seconds to wait for any one result.
+        iterables: the arguments; may be endless, unless the map is stored.
+        timeout: seconds to wait for any one result. In a stored map, the time limit of each call.
         here: use a peer in this process even if one runs on this device.
+        name: by which `fetch` and later calls find the map.
+        options: the job options, except `every` and borrowing.
+
+    Returns:
+        With `detach`, `at` or `after`, a handle instead of the results.
 
     Raises:
-        TypeError, ValueError: as `Executor.submit`.
+        TypeError, ValueError: as `Executor.submit`, or an option is invalid.
+        PeerError: the map is stored, but no peer runs on this device.
     """
+    queue = read_job_options("map", options, without=("every", *BORROWING))
+    if name or queue.is_unattended or queue.on_end:
+        if here:
+            raise ValueError("a stored map needs the peer of this device: leave out `here`")
+        return named_maps.start_map(fn, iterables, name, read_job_options("map", options | {"timeout": timeout}))
     executor = Executor(here=here)._reuse_processes()
     executor.on_demand = True  # unconsumed results are not computed
+    executor._needs = parse_needs(queue) or StreamNeeds()
+    executor._streams.queue = queue if queue.title or queue.priority else None
     return _mapped(executor, executor.map(fn, *iterables, timeout=timeout))
 
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from meshwit.client.connection import control_client, job_client
     from meshwit.client.connection.control_client import ControlClient
     from meshwit.client.delivery import script_sending
-    from meshwit.client.jobs import compiling, job_submission, peer_controllers, watched_job
+    from meshwit.client.jobs import compiling, job_submission, option_keywords, peer_controllers, watched_job
     from meshwit.client.jobs.watched_job import WatchedJob
     from meshwit.events import JobEvent
     from meshwit.lang.check import job_analysis
@@ -53,6 +53,7 @@ else:
     peer_controllers = lazy_module("meshwit.client.jobs.peer_controllers")
     job_messages = lazy_module("meshwit.peer.control.job_messages")
     script_sending = lazy_module("meshwit.client.delivery.script_sending")
+    option_keywords = lazy_module("meshwit.client.jobs.option_keywords")
     job_outline = lazy_module("meshwit.peer.control.job_outline")
 
 T = TypeVar("T")
@@ -326,10 +327,9 @@ def python_request(
     named = dict(params)
     options = {name: named.pop(name) for name in names & params.keys()}
     if queue := {name: options.pop(name) for name in JobOptions.__struct_fields__ if name in options}:
-        queue["after"] = getattr(queue.get("after"), "id", queue.get("after", ""))
         try:
-            options["queue"] = msgspec.convert(msgspec.to_builtins(queue), JobOptions)
-        except (msgspec.ValidationError, TypeError) as error:
-            raise parameters.ParameterError(f"invalid job option: {error}") from None
+            options["queue"] = option_keywords.convert_job_options(queue)
+        except TypeError as error:
+            raise parameters.ParameterError(str(error)) from None
     here = bool(options.pop("here", False))
     return JobRequest(program, checked, args, named, {"roots": [Path.cwd()], **options}, here)

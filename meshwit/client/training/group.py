@@ -5,13 +5,14 @@ Each device runs its processes within one Python call, so resources, packages an
 
 from __future__ import annotations
 
-import contextlib
 import itertools
+import math
 import os
 import tempfile
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future, wait
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -19,18 +20,25 @@ from meshwit.bench.cores import usable_cores
 from meshwit.bench.nvml import known_gpus
 from meshwit.bench.resources import device_supply
 from meshwit.client.connection.control_client import first_peer
-from meshwit.client.console import log_warning
 from meshwit.client.device.peer_names import only_on
 from meshwit.client.executor.executor import Executor
+from meshwit.client.training.cluster_demand import list_growing_clusters
+from meshwit.client.training.output_capture import LOGS_PREFIX
+from meshwit.client.training.training_plan import TrainingPlan
 from meshwit.client.training.training_script import TrainingScript
+from meshwit.environments.descriptions import CallerPython
+from meshwit.events import FOR_CLUSTER
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.job_environment import IN_RUN_VARIABLE
+from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.views import PeerView
+from meshwit.peer.protocol.stream_needs import parse_timeout
 from meshwit.pycall.training.ranks import POLL_S, Endpoint, RankSet, run_ranks, survey
 
 LOSS_NOTICED_S: Final = 15.0
 """Time for the mesh to find that a device is gone, after its partners have failed."""
 CHECK_S: Final = 0.5
+CLUSTER_POLL_S: Final = 2.0
 SHOWN_MAX: Final = 10
 
 
@@ -44,87 +52,89 @@ class _Member(NamedTuple):
     processes: int
 
 
-class _Wanted(NamedTuple):
-    processes: int
-    requires: str
-    cores: int
-    gpu: bool
+class StoredTraining(NamedTuple):
+    """The job for which a group runs.
 
-    def capacity(self, device: PeerView) -> int:
-        gpus = int(device.capabilities.get("resource.gpu", 0))
-        return min(gpus if self.gpu else device.slots, device.slots // max(1, self.cores))
-
-
-def train(
-    script: str | Path,
-    *arguments: object,
-    processes: int = 0,
-    min_processes: int = 1,
-    cores: int = 0,
-    gpu: bool = False,
-    requires: str = "",
-    include: Iterable[str | Path] = (),
-    local: Iterable[str | Path] = (),
-    restarts: int = 10,
-    report: Callable[[str], None] = log_warning,
-) -> list[str]:
-    """Run a script that is written for `torchrun` on your devices, and return the device of each rank.
-
-    Args:
-        processes: the world size; by default one per device, or with `gpu` one per GPU.
-        min_processes: the smallest group that continues after a device is lost.
-        cores: per process; by default the processes of a device share all its slots.
-        gpu: each process takes a GPU.
-        include: further files and folders to send to devices that use copies.
-        local: files and folders that are each device's own.
-        restarts: how often the group may restart.
-        report: receives messages about the group.
-
-    Raises:
-        TrainingError: a process failed, or too few devices are suitable.
-        OSError, ValueError: the script or an argument is invalid.
-        PeerError: the peer of this device was lost.
+    Attributes:
+        starts: the number of earlier terms.
+        python: the submitter's, if this is another device.
     """
-    if min(processes, cores, restarts, min_processes - 1) < 0:
-        raise ValueError("processes, cores and restarts cannot be negative, and min_processes is at least 1")
-    source = TrainingScript(Path(script), list(map(str, arguments)), list(map(str, include)))
-    local = list(local)
-    wanted, lost = _Wanted(processes, requires, cores, gpu), set[str]()
-    for restart in range(restarts + 1):
-        with contextlib.ExitStack() as stack:
-            logs = Path(
-                stack.enter_context(tempfile.TemporaryDirectory("", ".meshwit-train-", ".", ignore_cleanup_errors=True))
-            )
-            executor = stack.enter_context(Executor(local=local))
-            executor._streams.declared = source.needs
-            attempt = _Attempt(executor, source, wanted, report)
+
+    job: str = ""
+    starts: int = 0
+    python: CallerPython | None = None
+
+
+_NOT_STORED: Final = StoredTraining()
+
+
+def run_training(
+    plan: TrainingPlan, script: TrainingScript, report: Callable[[str], None], stored: StoredTraining = _NOT_STORED
+) -> list[str]:
+    """Run a training in the current directory, and return the device of each rank. Raises as `meshwit.train`."""
+    options, lost = plan.options, set[str]()
+    losses = failures = 0
+    while losses <= plan.restarts:
+        with (
+            tempfile.TemporaryDirectory("", LOGS_PREFIX + stored.job, ".", ignore_cleanup_errors=True) as logs,
+            Executor(local=plan.local) as executor,
+        ):
+            streams = executor._streams
+            streams.declared, streams.sent_python, streams.part_of = script.needs, stored.python, stored.job
+            streams.queue = JobOptions(options.title, options.priority) if options.title or options.priority else None
+            attempt = _Attempt(executor, script, plan, report)
+            may_shrink = losses or stored.starts
+            members = attempt.gather(plan.min_processes if may_shrink else plan.processes or plan.min_processes, lost)
             try:
-                members = attempt.choose(min_processes if restart else processes or min_processes, lost)
-                if not (lost := attempt.run(members, Path(logs.name), restart)):
+                if not (lost := attempt.run(members, Path(Path(logs).name), stored.starts + losses + failures)):
                     return [each.device.name for each in members for _ in range(each.processes)]
+                report(f"lost {', '.join(sorted(lost))}")
+                losses += 1
+            except TrainingError as error:
+                if (failures := failures + 1) > options.retries:
+                    raise
+                report(str(error))
             finally:
                 executor.cancel()
-        report(f"lost {', '.join(sorted(lost))}")
-    raise TrainingError(f"a device was lost after {count_text(restarts, 'restart')}")
+    raise TrainingError(f"a device was lost after {count_text(plan.restarts, 'restart')}")
 
 
 class _Attempt:
     def __init__(
-        self, executor: Executor, script: TrainingScript, wanted: _Wanted, report: Callable[[str], None]
+        self, executor: Executor, script: TrainingScript, wanted: TrainingPlan, report: Callable[[str], None]
     ) -> None:
-        self._executor, self._script, self._wanted, self._report = executor, script, wanted, report
+        self._executor, self._script, self._wanted = executor, script, wanted
+        self._report = cache(report)  # each message once
         self._peer = None if executor.here else first_peer()
 
-    def choose(self, processes_min: int, excluded: Collection[str]) -> list[_Member]:
+    def gather(self, processes_min: int, excluded: Collection[str]) -> list[_Member]:
+        """Choose the members, and wait for peers of clusters if there are too few. Raises TrainingError."""
+        options, demand = self._wanted.options, None
+        while True:
+            online = self._online()
+            members = self._choose(online, excluded)  # its calls also keep idle cluster peers from leaving
+            if (room := sum(member.processes for member in members)) >= processes_min:
+                if demand is not None:
+                    demand.close()
+                return members
+            names = [member.device.name for member in members]
+            clusters = self._peer and list_growing_clusters(self._peer.folder, options.requires, online, names)
+            if not clusters:
+                raise TrainingError(f"the suitable devices have room for {room} of {processes_min} processes")
+            self._report(f"waiting {FOR_CLUSTER} {' or '.join(clusters)}: room for {room} of {processes_min} processes")
+            missing = (self._wanted.processes or processes_min) - room
+            demand = self._executor._streams.announce(missing * max(1, options.cores))
+            time.sleep(CLUSTER_POLL_S)
+
+    def _choose(self, online: Sequence[PeerView], excluded: Collection[str]) -> list[_Member]:
         """Spread the processes over the fastest suitable devices. This device comes first if it takes part."""
-        devices = sorted((each for each in self._online() if each.name not in excluded), key=lambda each: -each.score)
+        devices = sorted((each for each in online if each.name not in excluded), key=lambda each: -each.score)
         for each in list(devices):
             is_near = each.me or each.route in ("local", "")
             if not (is_near and self._wanted.capacity(each)):
                 devices.remove(each)
-                self._report(
-                    f"{each.name} is left out: it {'has too few slots or GPUs' if is_near else 'is on another network'}"
-                )
+                reason = "has too few slots or GPUs, or lacks a resource" if is_near else "is on another network"
+                self._report(f"{each.name} is left out: it {reason}")
         towards = next((each.address.rpartition(":")[0].strip("[]") for each in devices if not each.me), "127.0.0.1")
         surveys = {each.name: self._on(each).submit(survey, towards, self._script.modules) for each in devices}
         while waiting := [call for one in self._online() if (call := surveys.get(one.name)) and not call.done()]:
@@ -139,9 +149,7 @@ class _Attempt:
             self._report(f"{device.name} is left out: PyTorch cannot connect {_system(device)} with {system}")
         rounds = range(max(map(self._wanted.capacity, devices), default=0))
         places = [each.name for turn in rounds for each in devices if turn < self._wanted.capacity(each)]
-        places = places[: self._wanted.processes or (None if self._wanted.gpu else len(devices))]
-        if len(places) < processes_min:
-            raise TrainingError(f"the suitable devices have room for {len(places)} of {processes_min} processes")
+        places = places[: self._wanted.processes or (None if self._wanted.options.gpus else len(devices))]
         chosen = sorted((each for each in devices if each.name in places), key=lambda each: not each.me)
         return [_Member(each, surveys[each.name].result(), places.count(each.name)) for each in chosen]
 
@@ -164,6 +172,7 @@ class _Attempt:
             for at, each in enumerate(members)
         }
         failure, failed_at, started = "", 0.0, {each.device.name: _started(each.device) for each in members}
+        deadline = time.monotonic() + (parse_timeout(self._wanted.options) or math.inf)
         try:
             for turn in itertools.count():
                 is_over = not wait(calls.values(), POLL_S).not_done
@@ -173,6 +182,10 @@ class _Attempt:
                     failed_at = time.monotonic()
                 if is_over and not failure:
                     break
+                if time.monotonic() > deadline:
+                    raise TrainingError(
+                        failure or f"the processes have exceeded the timeout of {self._wanted.options.timeout}"
+                    )
                 if failure or turn % round(CHECK_S / POLL_S) == 0:
                     online = {each.name for each in self._online() if _started(each) == started.get(each.name)}
                     if lost := {
@@ -190,7 +203,7 @@ class _Attempt:
 
     def _start(self, members: Sequence[_Member], place: int, files: list[str], log: Path, restart: int) -> Future[Any]:
         (device, endpoint, count), master = members[place], members[0].endpoint
-        size, cores = sum(each.processes for each in members), self._wanted.cores or device.slots // count
+        size, cores = sum(each.processes for each in members), self._wanted.options.cores or device.slots // count
         variables: dict[str, object] = {
             "MASTER_ADDR": master.address, "MASTER_PORT": master.port, "WORLD_SIZE": size, "ROLE_WORLD_SIZE": size,
             "LOCAL_WORLD_SIZE": count, "GROUP_RANK": place, "GROUP_WORLD_SIZE": len(members),
@@ -213,15 +226,22 @@ class _Attempt:
             archive=self._script.archive,
             since_ns=self._script.began_ns,
         )
-        return self._on(device).options(cores=cores * count, gpus=count * self._wanted.gpu).submit(run_ranks, ranks)
+        taken = self._wanted.resources
+        executor = self._on(device).options(
+            cores=cores * count,
+            memory=taken.memory_bytes * count,
+            gpus=taken.gpus * count,
+            resources={name: amount * count for name, amount in taken.named},
+        )
+        return executor.submit(run_ranks, ranks)
 
     def _on(self, device: PeerView) -> Executor:
-        conditions = only_on(device.name) if self._peer else "", self._wanted.requires
+        conditions = only_on(device.name) if self._peer else "", self._wanted.options.requires
         return self._executor.options(requires=" and ".join(f"({each})" for each in conditions if each))
 
     def _online(self) -> list[PeerView]:
         if self._peer is None:
-            gpus = len(device_supply({}, known_gpus().found).gpus) if self._wanted.gpu else 0
+            gpus = len(device_supply({}, known_gpus().found).gpus) if self._wanted.options.gpus else 0
             return [PeerView(name="this device", me=True, slots=usable_cores(), capabilities={"resource.gpu": gpus})]
         return [each for each in self._peer.peers() if (each.me or each.own) and each.state in ("alive", "suspect")]
 

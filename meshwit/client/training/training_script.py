@@ -52,6 +52,7 @@ class TrainingScript:
         needs: those, and its inline metadata.
         search_path: the folders of its own modules, other than the script's; relative if they are in this folder.
         archive: its own modules from outside this folder, and the metadata of editable packages.
+        strings: those of its arguments and sources; `list_named` adds those of its settings.
         began_ns: the time of this analysis.
     """
 
@@ -65,8 +66,8 @@ class TrainingScript:
             raise ValueError(f"the training {reason}: start it in a folder above") from None
         self.arguments = [Path(os.path.relpath(script)).as_posix(), *arguments]
         imports, declared = ScriptImports(script), read_metadata(script)
-        self._strings = {part for word in arguments for part in (word, word.partition("=")[2])} | imports.strings
-        self._strings |= {os.path.relpath(file) for file in imports.files if file.is_relative_to(self._folder)}
+        self.strings = {part for word in arguments for part in (word, word.partition("=")[2])} | imports.strings
+        self.strings |= {os.path.relpath(file) for file in imports.files if file.is_relative_to(self._folder)}
         self.modules = imports.packages
         self.needs = DeclaredNeeds(
             declared.requirements, declared.requires_python, tuple(self.modules), is_subprocess=True
@@ -82,7 +83,7 @@ class TrainingScript:
 
     def files(self, *, is_restart: bool) -> SentFiles:
         """What it names, at a restart all that was written since the start, and then the smallest other parts."""
-        named, listing = self._named(), FolderListing(self._folder)
+        named, listing = self.list_named(), FolderListing(self._folder)
         with contextlib.suppress(OSError):
             for path, status, is_sent in itertools.islice(listing.tree("."), LISTED_MAX * is_restart):
                 if is_sent and stat.S_ISREG(status.st_mode) and status.st_mtime_ns >= self.began_ns:
@@ -98,9 +99,9 @@ class TrainingScript:
                 left_out.append(part.path)
         return SentFiles(sorted(named), sorted(left_out))
 
-    def _named(self) -> set[str]:
+    def list_named(self) -> set[str]:
         """Patterns for the paths among its strings, and in the settings files among those."""
-        named, strings = set(self._included), list(self._strings)
+        named, strings = set(self._included), list(self.strings)
         for text in strings:
             with contextlib.suppress(NotPortableError, OSError):
                 if os.path.isabs(text) or not os.path.exists(text):
@@ -110,6 +111,7 @@ class TrainingScript:
                     if text.endswith(_SETTINGS) and os.path.getsize(text) <= SMALL_FILE_BYTES:
                         settings = Path(text).read_text(errors="replace")
                         strings += {*re.findall(r"[\w./-]+", settings), *re.findall(r'"([^"\n]+)"', settings)}
+        self.strings.update(strings)
         return named
 
     def _split(

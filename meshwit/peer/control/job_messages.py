@@ -136,6 +136,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
         resources: of each task. Release 0.1.0 has only `cores` and `memory_bytes`.
         calling: the program that opens it, whose place the worker processes of this device take.
         queue: makes it queue like a script job, with that title and priority.
+        part_of: a job led here whose tasks these are. The stream has its place in the queue, and is not listed.
     """
 
     activity: str
@@ -148,6 +149,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     calling: CallingProgram | None = None
     queue: JobOptions | None = None
     duplicates: bool = False
+    part_of: str = ""
 
 
 class Items(msgspec.Struct, frozen=True, tag="items"):

@@ -153,7 +153,7 @@ class DeliveryService:
         """The next records of a job. Their files are on this device afterwards."""
         if query not in self._reading:
             own = self.find_own_terms(query.job)
-            is_private = query.changes or (own is not None and own.is_private)
+            is_private = query.changes or query.only_own or (own is not None and own.is_private)
             task = self._reading[query] = asyncio.create_task(self.feed.read(query, only_own=is_private))
             task.add_done_callback(lambda done: (self._reading.pop(query), done.cancelled() or done.exception()))
         done, _ = await asyncio.wait([self._reading[query]], timeout=ANSWER_S)

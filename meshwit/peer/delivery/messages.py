@@ -29,6 +29,8 @@ class RecordQuery(msgspec.Struct, frozen=True):
     job: JobId
     cursor: RecordCursor = RecordCursor()
     changes: bool = False
+    only_own: bool = False
+    """Trust only the devices of this owner."""
 
 
 class PagedRecord(msgspec.Struct, frozen=True, array_like=True):

@@ -40,7 +40,7 @@ class PrivatePartStore:
 
     def find(self, job: str) -> PrivateJobParts | None:
         """None if they are not on this device."""
-        return read_state(delivery_folder(self._profile, job) / _FILE, PrivateJobParts)
+        return read_private_parts(delivery_folder(self._profile, job))
 
     def store(self, job: str, parts: PrivateJobParts) -> None:
         """Raises PeerError."""
@@ -61,6 +61,11 @@ class PrivatePartStore:
         if not self._engine.mesh.is_own(peer) or (parts := self.find(job)) is None:
             raise PeerError("that device has no such job of yours")
         return parts
+
+
+def read_private_parts(folder: Path) -> PrivateJobParts | None:
+    """Those in the delivery folder of a job, if any."""
+    return read_state(folder / _FILE, PrivateJobParts)
 
 
 def read_state(file: Path, form: type[T]) -> T | None:

@@ -50,11 +50,12 @@ from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
-    from meshwit.pycall.worker import file_accesses, folder_mirror
+    from meshwit.pycall.worker import file_accesses, folder_mirror, input_watch
     from meshwit.workspace import copies as workspaces
 else:
     workspaces = lazy_module("meshwit.workspace.copies")
     file_accesses = lazy_module("meshwit.pycall.worker.file_accesses")
+    input_watch = lazy_module("meshwit.pycall.worker.input_watch")
     folder_mirror = lazy_module("meshwit.pycall.worker.folder_mirror")
 
 
@@ -90,6 +91,7 @@ class WorkerEnvironment(Codec):
         self._umask = SYSTEM.umask()
         self._caller_environment = CallerEnvironment()
         self.foreign_files: ForeignFiles | None = None
+        self.inputs: input_watch.InputWatch | None = None
         ViewedCalls.connect(self._scratch)
 
     def use_gpus(self, gpus: list[str]) -> None:
@@ -115,6 +117,8 @@ class WorkerEnvironment(Codec):
         if calling.get("separate_stderr"):
             Capture.current.separate_stderr()
         self._use_environment(calling)
+        if calling.get("traces_inputs") and self.inputs is None:
+            self.inputs = input_watch.InputWatch(self._stores, self._scratch)
         self._use_folders(calling)
         PACKAGE_WATCH.adopt(calling, self.packages_loaded)
         if self._multiprocessing is None:
@@ -122,12 +126,16 @@ class WorkerEnvironment(Codec):
         if not self._tenant:  # settings and the initializer may import libraries
             THREADS.limit_fixed_pools(cores)
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))
+        if self.inputs is not None:
+            self.inputs.start()
         self._settings.take(calling)
         self.import_effects.take(calling.get("imports", ()))
         if calling["initializer"] and not self._tenant:
             with self.foreign_files.initializing(access) if self.foreign_files else contextlib.nullcontext():
                 FUNCTIONS.initialize(calling["initializer"])
         self._tenant = calling["tenant"]
+        if self.inputs is not None:
+            self.inputs.pause()
 
     def _use_folders(self, calling: Mapping[str, Any]) -> None:
         """Adopt the caller's folder and module path. An initializer's choice stands until the caller's changes."""
@@ -367,6 +375,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     )
     if calling is not None and calling.get("imports"):
         function = _workshop.import_effects.before(function)
+    if _workshop.inputs is not None and calling is not None:
+        function = _workshop.inputs.traced(function, is_caller_absent=not calling["serves_folder"])
     if _workshop.foreign_files is not None and calling is not None:
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     if ViewedCalls.current is not None:

@@ -10,10 +10,18 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.environments.builder import provide
-from meshwit.environments.descriptions import BuildError, CallerPython, PackagePin, PinQuery, WheelQuery
+from meshwit.environments.descriptions import (
+    BuildError,
+    CallerPython,
+    PackagePin,
+    PinQuery,
+    WheelQuery,
+    find_sent_archive,
+)
 from meshwit.environments.inventory import inventory_of
 from meshwit.environments.recipes import peer_suffices, pin_query, recipe_for
 from meshwit.environments.repacking import write_wheel
+from meshwit.environments.sent_packages import find_sent_wheel, pin_sent
 from meshwit.environments.store import EnvironmentLease, EnvironmentStore
 from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.store import BlobStore
@@ -95,7 +103,8 @@ class EnvironmentService:
         self, leader: PeerId, caller: CallerPython, modules: Set[str], report: Callable[[str], None]
     ) -> EnvironmentLease | None:
         needed = (await self._ask(leader, pin_query(caller, modules, with_runtime=True))).pinned
-        is_local, has_gpu = leader == self._device.me, "resource.gpu" in (self._device.capabilities or ())
+        is_local = leader == self._device.me and not find_sent_archive(caller.folders)
+        has_gpu = "resource.gpu" in (self._device.capabilities or ())
         recipe = await asyncio.to_thread(recipe_for, caller, needed, is_local=is_local, has_gpu=has_gpu)
         if recipe is None:
             return None
@@ -135,7 +144,9 @@ class EnvironmentService:
     async def _respond(self, peer: PeerId, request: PackageRequest) -> None:
         query = request.query
         try:
-            if isinstance(query, PinQuery):
+            if archive := find_sent_archive(query.folders):
+                response = await asyncio.to_thread(self._answer_from_sent, request, archive)
+            elif isinstance(query, PinQuery):
                 inventory = await asyncio.to_thread(inventory_of, query.folders)
                 pinned = await asyncio.to_thread(inventory.pinned, query.modules, query.requirements, query.markers)
                 response = PackageResponse(request.serial, pinned)
@@ -146,6 +157,11 @@ class EnvironmentService:
         except Exception as reason:  # damaged metadata raises all kinds, and the worker waits for an answer
             response = PackageResponse(request.serial, error=f"the caller's packages cannot be read: {reason}")
         self._say(peer, response)
+
+    def _answer_from_sent(self, request: PackageRequest, archive: str) -> PackageResponse:
+        if isinstance(request.query, PinQuery):
+            return PackageResponse(request.serial, pin_sent(self._blobs.view(archive), request.query))
+        return PackageResponse(request.serial, wheel=find_sent_wheel(self._blobs.view(archive), request.query.pin))
 
     def _pack(self, query: WheelQuery) -> tuple[str, int]:
         pin = query.pin

@@ -22,6 +22,8 @@ from meshwit.blob import BlobSource
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy
+from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_reports import Fetch
 from meshwit.peer.protocol.folders import FolderRequest, FolderResponse
@@ -54,7 +56,7 @@ class FolderService:
         self._reading: dict[tuple[str, bytes], asyncio.Event] = {}
         self._cache: dict[tuple[str, bytes], PathEntry] = {}
         self._cached_bytes = self._connections = 0
-        self._folders: WeakKeyDictionary[StreamLeader, ServedFolder] = WeakKeyDictionary()
+        self._folders: WeakKeyDictionary[RunningJob, ServedFolder] = WeakKeyDictionary()
 
     def close(self) -> None:
         """Stop serving."""
@@ -101,26 +103,32 @@ class FolderService:
 
     async def _answer(self, peer: PeerId, request: FolderRequest, body: bytes) -> FolderAnswer:
         job = self._leader.job_of_step(request.step) if self._is_own(peer) else None
-        if not (job and isinstance(stream := job.leader, StreamLeader) and job.calling and job.calling.folder):
+        if not (job and job.calling and job.calling.folder):
             return FolderAnswer(refusal="the caller's folder is not available")
         if isinstance(query := _queries.decode(body), Locate):
             return FolderAnswer(locations=await asyncio.to_thread(locate_for_caller, query, job.calling.environment))
-        stream.forbid_duplicates()
+        if stream := job.leader if isinstance(job.leader, StreamLeader) else None:
+            stream.forbid_duplicates()
         if isinstance(query, ListRecent):
             return FolderAnswer(await asyncio.to_thread(recent_entries, Path(job.calling.folder), query.since_ns))
         if isinstance(query, Conclude):
-            is_final = request.item is not None and stream.conclude(peer, request.item)
+            is_final = request.item is not None and stream and stream.conclude(peer, request.item)
             return FolderAnswer(refusal="" if is_final else "the call can be repeated")
         if isinstance(query, Commit):
             if (blobs := stored_contents(query.entries)) and (failure := await self._fetch(blobs, [peer])):
                 return FolderAnswer(refusal=failure)
-            if request.item is None or not stream.runs_only_at(peer, request.item):
+            if request.item is None or not await self._is_only_at(job, request.step, peer, request.item):
                 return FolderAnswer(refusal="the call has also started elsewhere")
-        if stream not in self._folders:
-            self._folders[stream] = ServedFolder(
+        if job not in self._folders:
+            self._folders[job] = ServedFolder(
                 Path(job.calling.folder), self._store, job.calling.environment, job.id, job.calling.name
             )
-        return await asyncio.to_thread(self._folders[stream].answer, query)
+        return await asyncio.to_thread(self._folders[job].answer, query)
+
+    async def _is_only_at(self, job: RunningJob, step: int, peer: PeerId, item: int) -> bool:
+        if isinstance(job.leader, LeaderProxy):
+            return await job.leader.is_only_at(step, peer, item)
+        return job.leader.is_only_at(step, peer, item)
 
     # --- at the worker -----------------------------------------------------------------------------------------
 

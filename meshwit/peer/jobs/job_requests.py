@@ -227,6 +227,8 @@ class JobRequests:
         assert isinstance(job.leader, StreamLeader) and job.ticket is not None
         if (queue := asked.queue) is not None:
             job.ticket = JobTicket(self.engine.me, job.started, queue.title, queue.priority, name=job.ticket.name)
+        if (whole := self.known_jobs.running(asked.part_of) if asked.part_of else None) and whole.ticket:
+            job.ticket = msgspec.structs.replace(whole.ticket, part_of=whole.id)
         stream = LedStream(self.engine.leader_service, job, job.leader)
 
         def tell(event: JobEvent) -> None:
@@ -239,6 +241,7 @@ class JobRequests:
 
         if asked.calling is not None:
             job.feed.watch(tell, after=0)  # the first ones came as it started
+        if asked.calling is not None and whole is None:
             self.known_jobs.programs.opened(job)
         if queue is not None and queue.borrow:
             job.borrows, job.verifies_all, job.keeps_unchecked = True, queue.verify_all, queue.keep_unchecked

@@ -25,6 +25,7 @@ from meshwit.peer.leader.effects import BlameDevice, Effect, EmitEvent
 from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.steps.caller_presence import CallerPresence, defer_to_caller
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.verification.verifier import ResultVerifier
@@ -236,6 +237,15 @@ class Leader(abc.ABC):
             self._notify(events.WorkerDied(at=self.elapsed(now), worker=worker, cause=cause, peer=name))
         return self._take_effects()
 
+    def set_caller(self, presence: CallerPresence) -> None:
+        """Treat the items as Python calls; call before `start`."""
+        self._dispatcher.caller = presence
+
+    def is_only_at(self, step: int, peer: PeerId, item: int) -> bool:
+        """True if a peer's result for an item will count, and no second copy has started."""
+        running = self._given(step, peer)
+        return running is not None and running.scheduler.ledger.is_only_at(item, peer)
+
     def given(self, path: Path, peer: PeerId) -> bool:
         """True if the step at a path runs, and the peer was ever given items of it."""
         return any(step.path == path and peer in step.given_to for step in self._dispatcher.steps.values())
@@ -304,6 +314,19 @@ class Leader(abc.ABC):
             self._end_with(Failure(reason), now)
         return self._take_effects()
 
+    def complete(self, now: float) -> list[Effect]:
+        """End a job whose work was done outside its script."""
+        if self.leads:
+            self._end(JobState.COMPLETED, events.Completed(at=self.elapsed(now)))
+        return self._take_effects()
+
+    def hold(self, reason: str, now: float) -> list[Effect]:
+        """Stop such a job until its submitter continues it."""
+        if self.leads:
+            self.failure = Failure(reason)
+            self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=self.failure))
+        return self._take_effects()
+
     def _end_with(self, failure: Failure, now: float) -> None:
         self.failure = failure
         self._end(JobState.FAILED, events.JobFailed(at=self.elapsed(now), failure=failure))
@@ -332,6 +355,8 @@ class Leader(abc.ABC):
         self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]
     ) -> dict[int, TaskFault]:
         """The failures of a report, including the items whose values must not be accepted from this peer."""
+        if self._dispatcher.caller is CallerPresence.ABSENT:
+            return {item: defer_to_caller(fault) for item, fault in faults.items()}
         return faults
 
     @abc.abstractmethod

@@ -70,6 +70,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         local_paths: these are each device's own.
         view: None if its tasks use copies everywhere.
         umask: its file mode mask; None for the peer's.
+        traces_inputs: each result says what its call has read; see `pycall.call_inputs`.
     """
 
     tenant: str
@@ -99,6 +100,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     view: CallerView | None = None
     local_paths: tuple[bytes, ...] = ()
     umask: int | None = None
+    traces_inputs: bool = False
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

@@ -288,6 +288,11 @@ class ProcessSettings:
                 self._pack()
             return self._calls
 
+    def list_changed(self) -> list[Setting]:
+        """Those that `current` has found."""
+        with self._lock:
+            return list(self._changed)
+
     def change_results(self, package: str) -> bool:
         """True if the settings found by `current` may affect a package's functions."""
         packages = package, "numpy", "decimal"

@@ -17,6 +17,8 @@ import sys
 import weakref
 from collections import ChainMap
 from collections.abc import Callable
+from contextvars import ContextVar
+from enum import EnumType
 from functools import cache, lru_cache, singledispatch
 from operator import methodcaller
 from types import CodeType, FunctionType
@@ -24,8 +26,15 @@ from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
-from meshwit.pycall.pickling.class_pickles import MEMBERS, annotations_of, class_reducers, complete_class
-from meshwit.pycall.pickling.function_globals import complete_globals, optional_globals
+from meshwit.pycall.pickling.class_pickles import (
+    MEMBERS,
+    annotations_of,
+    class_reducers,
+    complete_class,
+    list_keyword_hooks,
+    make_class_without_hooks,
+)
+from meshwit.pycall.pickling.function_globals import complete_globals, optional_globals, reduce_context_variable
 from meshwit.pycall.pickling.native_paths import loads
 from meshwit.pycall.pickling.process_generators import generator_reducers
 from meshwit.pycall.pickling.used_names import names_in, submodules
@@ -47,7 +56,7 @@ def dumps_by_value(
 ) -> bytes:
     """As `pickle.dumps`, with `reducers` for further types. Raises the errors of pickling."""
     file = io.BytesIO()
-    pickler = _pickler((*reducers, *generator_reducers().items()))(
+    pickler = pickler_class((*reducers, *generator_reducers().items()))(
         file, protocol=protocol, buffer_callback=buffer_callback
     )
     program = vars(sys.modules["__main__"])
@@ -122,12 +131,18 @@ def new_globals(names: dict[str, Any]) -> dict[str, Any]:
 
 
 @cache
-def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
+def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
     """The class of picklers; made on first use, since most processes never import cloudpickle."""
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[name-defined, misc]
         dispatch_table = ChainMap(
-            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **class_reducers(), **dict(reducers)},
+            {
+                CodeType: _reduced_code,
+                type(cache(int)): _reduced_cache,
+                ContextVar: reduce_context_variable,
+                **class_reducers(),
+                **dict(reducers),
+            },
             cloudpickle.Pickler.dispatch_table,
         )
 
@@ -146,6 +161,8 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
             if isinstance(value, type):
                 _is_defined_here.setdefault(value, True)
                 complete_class(value, arguments, state, self._is_copyable)
+                if not isinstance(value, EnumType) and list_keyword_hooks(value.__bases__):
+                    make, arguments = make_class_without_hooks, (make, *arguments)
                 return make, arguments, (set_state, state), None, None, set_up_class
             if isinstance(value, FunctionType) and value.__code__ is _DISPATCHING:
                 parts = vars(value)

@@ -11,7 +11,7 @@ import typing
 from collections.abc import Callable
 from enum import EnumType
 from functools import cached_property, partial, singledispatchmethod, wraps
-from types import MemberDescriptorType
+from types import MemberDescriptorType, resolve_bases
 from typing import Any, Final
 
 from meshwit.lazy import lazy_module
@@ -49,6 +49,25 @@ def complete_class(
             body |= {name: value for name, value in attributes.items() if name[:2] != "__" and _is_literal(value)}
     if sys.version_info >= (3, 14) and vars(kind).get("__annotate_func__"):
         attributes["__annotations__"] = annotations_of(kind)
+
+
+def make_class_without_hooks(make: Callable[..., type], *arguments: Any) -> type:
+    """Create a class without the hooks that need its keywords. What they did is in the attributes that follow."""
+    hooks = {owner: vars(owner)["__init_subclass__"] for owner in list_keyword_hooks(arguments[2])}
+    try:
+        for owner in hooks:
+            type.__delattr__(owner, "__init_subclass__")
+        return make(*arguments)
+    finally:
+        for owner, hook in hooks.items():
+            type.__setattr__(owner, "__init_subclass__", hook)
+
+
+def list_keyword_hooks(bases: tuple[Any, ...]) -> list[type]:
+    """The main module's ancestors whose `__init_subclass__` names keywords. No class remembers their values."""
+    owners = filter(_has_own_hook, (owner for base in resolve_bases(bases) for owner in base.__mro__))
+    codes = {owner: getattr(owner.__init_subclass__, "__code__", None) for owner in owners}
+    return [owner for owner, code in codes.items() if code and code.co_argcount + code.co_kwonlyargcount > 1]
 
 
 def reuse_known_classes(module: Any) -> None:

@@ -6,11 +6,15 @@ file and a script may lack the `__main__` guard. This module closes the usual ga
 
 from __future__ import annotations
 
+import contextlib
+import inspect
 import pkgutil
+import re
 import sys
 import threading
 import types
 from collections.abc import Callable
+from contextvars import Context, ContextVar, copy_context
 from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
@@ -44,6 +48,9 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
     """
     code, present = function.__code__, function.__globals__
     sent |= {name: present[name] for name in (*names_in_queries(code), *names_in_class_bodies(code)) if name in present}
+    if "get_type_hints" in names_in(code):
+        hinted = (name for name in _names_in_annotations(present) if name in present and name not in sent)
+        sent |= {name: present[name] for name in hinted if is_copyable(present[name])}
     if "__subclasses__" in names_in(code):
         named = dict(sent)
         sent.clear()  # these go first, since they are listed in the order of their creation
@@ -78,6 +85,38 @@ def optional_globals(function: FunctionType) -> dict[str, Any]:
 def renew_lock(value: object) -> object:
     """What to pickle for a value: a new lock in place of one that guards the threads of this process."""
     return DeferredCall(_LOCKS[type(value)]) if type(value) in _LOCKS else value
+
+
+def reduce_context_variable(variable: ContextVar[Any]) -> tuple[Any, ...]:
+    """By name if a module holds it, and otherwise as a new variable; in both cases with its present value."""
+    made: tuple[Any, ...] = ContextVar, (variable.name,)
+    with contextlib.suppress(LookupError):
+        made = partial(ContextVar, default=Context().run(variable.get)), (variable.name,)
+    for owner, module in sys.modules.copy().items():
+        if issubclass(type(module), ModuleType) and owner not in ("__main__", "__mp_main__"):
+            names = object.__getattribute__(module, "__dict__").copy()
+            if name := next((name for name, value in names.items() if value is variable), ""):
+                made = pkgutil.resolve_name, (f"{owner}:{name}",)
+                break
+    return (*made, [variable.get()], None, None, set_context_variable) if variable in copy_context() else made
+
+
+def set_context_variable(variable: ContextVar[Any], state: list[object]) -> None:
+    """Restore what `reduce_context_variable` has sent."""
+    variable.set(*state)
+
+
+def _names_in_annotations(namespace: dict[str, Any]) -> list[str]:
+    """Of the functions, classes and methods that a module defines."""
+    kinds = FunctionType | type
+    values = (value for value in list(namespace.values()) if issubclass(type(value), kinds))
+    owners = [value for value in values if value.__module__ == namespace.get("__name__")]
+    owners += [method for owner in owners for method in vars(owner).values() if type(method) is FunctionType]
+    names: set[str] = set()
+    for owner in owners:
+        with contextlib.suppress(NameError):
+            names.update(re.findall(r"\w+", repr(list(inspect.get_annotations(owner).values()))))
+    return sorted(names)
 
 
 def _is_plain(value: object) -> bool:

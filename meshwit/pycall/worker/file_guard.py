@@ -66,7 +66,7 @@ _PATHS_IN: Final[dict[str, int]] = {
 }  # fmt: skip
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
-_PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
+PROGRAM_EVENTS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _COORDINATING: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
 _READS: Final = _LISTS | {"", "os.chdir", "os.fwalk"}
 _WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
@@ -151,6 +151,11 @@ class ForeignFiles:
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling it in a child of the worker process watches that child for its whole life."""
         return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None, "outside": self.outside}
+
+    @property
+    def is_busy(self) -> bool:
+        """True while this thread uses files on behalf of the guard."""
+        return bool(self._files and self._files.is_busy) or threading.get_ident() in self._deciding
 
     def allow(self, local_paths: Iterable[bytes]) -> None:
         """Let calls use these paths of this device."""
@@ -270,7 +275,7 @@ class ForeignFiles:
             return
         if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # not a constant: module globals are gone at exit
             self._made_now.append(os.fsdecode(arguments[0]))
-            with self._unwatched():
+            with self.unwatched():
                 self.outside.note_made(self._made_now[-1])
         elif event == "pickle.find_class" and arguments in SHARED_STATE and _is_sent_by_program():
             self._refuse(SHARES)
@@ -283,7 +288,7 @@ class ForeignFiles:
                 self._check("." if path is None else path, event, arguments)
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
-        elif event in _PROGRAMS and not self._is_initializing and not _asks_for_itself():
+        elif event in PROGRAM_EVENTS and not self._is_initializing and not asks_for_itself():
             self._start_program(event, arguments)
         elif event == CALL_BEGINS:
             PACKAGE_WATCH.expect(arguments[0])
@@ -320,11 +325,11 @@ class ForeignFiles:
             return
         if (files := self._mirrored()) and (relative := self._relative(path)):
             try:
-                if not _asks_for_itself():
+                if not asks_for_itself():
                     files.use(relative, event, arguments)
             except (OSError, ValueError) as reason:
                 self._refuse(_file_reason(f"{relative}: {reason}"))
-        elif not _asks_for_itself() and self._is_foreign(path, event, arguments):
+        elif not asks_for_itself() and self._is_foreign(path, event, arguments):
             self._refuse(_file_reason(self._as_written(path)))
 
     def _as_written(self, path: str) -> str:
@@ -356,11 +361,12 @@ class ForeignFiles:
             elif inside.startswith(_OF_PEOPLE) or not inside.startswith(self._with_data):
                 return inside.startswith(_OF_PEOPLE)
         use, files = _path_use(full, event, arguments, is_by_program=self._is_asked_by_program()), self._mirrored()
-        with self._unwatched():
+        with self.unwatched():
             return self.outside.is_callers(use, files.locate if files else lambda *_: [])
 
     @contextmanager
-    def _unwatched(self) -> Iterator[None]:
+    def unwatched(self) -> Iterator[None]:
+        """Ignore the file accesses of this thread."""
         self._deciding.add(threading.get_ident())
         try:
             yield
@@ -392,7 +398,7 @@ def _asking_code() -> CodeType | None:
 
 
 def _is_inner(module: str) -> bool:
-    return module == __name__ or module.partition(".")[0] in _INNER
+    return module in (__name__, f"{__package__}.input_watch") or module.partition(".")[0] in _INNER
 
 
 def _path_use(path: str, event: str, arguments: tuple[Any, ...], *, is_by_program: bool) -> PathUse:
@@ -422,7 +428,7 @@ def _is_sent_by_program() -> bool:
     return str(sys._getframe(2).f_globals.get("__name__")).startswith(("meshwit.plugins.", "meshwit.pycall.pickling."))
 
 
-def _asks_for_itself() -> bool:
+def asks_for_itself() -> bool:
     """True if Python or a package accesses a file for itself, such as for a traceback's source line."""
     frame = sys._getframe(2)
     while frame is not None:

@@ -116,7 +116,9 @@ class FolderArrival:
 
     def _is_from_job(self, path: bytes) -> bool:
         status = status_of(self._log.folder / os.fsdecode(path))
-        return status is not None and self._log.versions.get(path) == (status.st_size, status.st_mtime_ns)
+        if status is None or self._log.versions.get(path) == (status.st_size, status.st_mtime_ns):
+            return status is not None
+        return any(SYSTEM.changed_at_ns(status) in period for period in self._log.list_busy_periods())
 
     def _is_as_expected(self, path: bytes) -> bool:
         return _has_state(self._log.folder / os.fsdecode(path), self.state.find(path), self._store, self._fetch)

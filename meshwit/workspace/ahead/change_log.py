@@ -9,6 +9,7 @@ import contextlib
 import os
 import shutil
 import struct
+import time
 import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -36,6 +37,9 @@ FILE: Final = "changes"
 INLINE_BYTES_MAX: Final = 4096
 """Larger contents are blobs, since a new leader has all sets in memory."""
 FREE_BYTES_MIN: Final = 500 * 10**6
+STOPPING_NS: Final = 3 * 10**9
+"""Processes may write for this long after their last sign of life."""
+_BUSY: Final = "busy-since-"
 _HEAD: Final = struct.Struct("<II")
 
 
@@ -141,6 +145,16 @@ class ChangeLog:
         body = msgspec.msgpack.encode(msgspec.structs.replace(logged, versions=versions))
         with self.file.open("ab") as file:
             file.write(_HEAD.pack(len(body), zlib.crc32(body)) + body)
+
+    def begin_busy_period(self) -> Path:
+        """Note that processes now write in the folder faster than the log follows. Touch the file while they do."""
+        (alive := self.file.with_name(f"{_BUSY}{time.time_ns()}")).touch()
+        return alive
+
+    def list_busy_periods(self) -> list[range]:
+        """The times in which a file that has changed counts as the job's, even if no set says so."""
+        found = ((int(file.name.removeprefix(_BUSY)), status_of(file)) for file in self.file.parent.glob(f"{_BUSY}*"))
+        return [range(start, status.st_mtime_ns + STOPPING_NS) for start, status in found if status]
 
     def has_room(self, size: int = 0) -> bool:
         """Whether the contents of the log stay below the free space, with this many further bytes."""

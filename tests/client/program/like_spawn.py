@@ -5,6 +5,7 @@
 
 import abc
 import asyncio
+import contextvars
 import dataclasses
 import enum
 import functools
@@ -304,6 +305,56 @@ def list_subclasses():
 def subclasses(executor):
     assert executor.submit(Shape.kinds).result() == ["Circle", "Line"]
     assert executor.submit(list_subclasses).result() == list_subclasses()
+
+
+class Reader:
+    known: typing.ClassVar = {}
+
+    def __init_subclass__(cls, *, suffix):
+        cls.suffix, Reader.known[suffix] = suffix, cls.__name__
+
+
+class Table(Reader, suffix="csv"):
+    pass
+
+
+def describe_format(kind):
+    class Later(Reader, suffix="new"):
+        pass
+
+    return kind.suffix, Reader.known
+
+
+@case
+def class_keywords(executor):
+    assert executor.submit(describe_format, Table).result() == ("csv", {"csv": "Table", "new": "Later"})
+
+
+DEPTH = contextvars.ContextVar("depth", default=3)
+MODE = contextvars.ContextVar("mode")
+MODE.set("fast")
+
+
+def read_context():
+    return DEPTH.get(), MODE.get()
+
+
+@case
+def context_variables(executor):
+    assert executor.submit(read_context).result() == (3, "fast")
+
+
+class Metre:
+    pass
+
+
+def name_hint(unit: "Metre" = None):
+    return typing.get_type_hints(name_hint)["unit"].__name__
+
+
+@case
+def string_annotations(executor):
+    assert executor.submit(name_hint).result() == "Metre"
 
 
 def describe_process():

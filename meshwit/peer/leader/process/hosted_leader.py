@@ -164,6 +164,10 @@ class HostedLeader:
         """Call a method of the `ItemLog` whose last parameter is the time."""
         return method(self._leader.items, *arguments, time.monotonic())
 
+    def is_only_at(self, step: int, peer: PeerId, item: int) -> bool:
+        """See `Leader.is_only_at`."""
+        return self._leader.is_only_at(step, peer, item)
+
     def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""
         return self._leader.why_waiting()

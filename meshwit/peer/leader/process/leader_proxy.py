@@ -204,6 +204,10 @@ class LeaderProxy:
         found: T = await self._process.call(call_leader, self._key, "inspect_items", method, *arguments)
         return found if self._leads else method(ItemLog.unpack(self.counted.items), *arguments, self._loop.time())
 
+    async def is_only_at(self, step: int, peer: PeerId, item: int) -> bool:
+        """See `Leader.is_only_at`. Raises ScriptProcessError."""
+        return self._leads and bool(await self._process.call(call_leader, self._key, "is_only_at", step, peer, item))
+
     async def why_waiting(self) -> str:
         """See `Leader.why_waiting`."""
         if self._drop.alive and self._leads:

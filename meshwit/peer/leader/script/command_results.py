@@ -113,6 +113,11 @@ class CommandResults:
         """Record a Grid step's skipped failures, so the next leader does not run them either."""
         if step.settings.skip_failed and not step.single:
             reasons = {item: fault.message[:REASON_CHARS_MAX] or fault.kind for item, fault in faults.items()}
+            for item, fault in faults.items():
+                if fault.pickled:  # for a Python caller; leaders read no value of an item that was given up
+                    self._effects.results(
+                        step.path, step.number, PeerId(""), [item], [fault.pickled], reasons.pop(item)
+                    )
             self._record_reasons(step, reasons, peer)
 
     def _record_reasons(self, step: StepRun, reasons: Mapping[int, str], peer: PeerId) -> None:

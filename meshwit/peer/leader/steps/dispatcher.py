@@ -25,6 +25,7 @@ from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepO
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
 from meshwit.peer.leader.steps.absent_workers import idle_clusters, waiting_reason
+from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_worker, with_programs
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.steps.step_run import StepRun
@@ -90,6 +91,8 @@ class Dispatcher:
         self.on_close: Callable[[StepRun], None] = lambda _: None
         self.paused = False
         self.has_borrowed = False
+        self.caller: CallerPresence | None = None
+        """Set for a stored map."""
         self._dropped_parties: set[str] = set()
 
     # --- steps -------------------------------------------------------------------------------------------------
@@ -124,7 +127,7 @@ class Dispatcher:
 
     def why_hopeless(self, step: StepRun) -> str:
         """Why no present, lost or future peer can run an open step; empty if one can."""
-        if step.has_members or self.able_clusters(step, activities := self._activities[step.number]):
+        if step.has_members or step.is_stuck or self.able_clusters(step, activities := self._activities[step.number]):
             return ""
         if step.refused:
             return none_left(step.activity, {self.names.get(peer, ""): why for peer, why in step.refused.items()})
@@ -177,6 +180,8 @@ class Dispatcher:
         """Start a step on these workers."""
         self.steps[step.number] = step
         self._activities[step.number] = activities
+        if self.caller is CallerPresence.PRESENT:  # calls may write files
+            step.scheduler.forbid_duplicates()
         self.on_open(step)
         if step.fault is None:
             for worker in workers:
@@ -260,6 +265,9 @@ class Dispatcher:
         if step.settings.once and peer not in step.begun_on and peer not in step.done_by:
             self._reclaim(step, peer, step.held_by(peer), now)
         self._leave(step, peer, now)
+        if self.caller is CallerPresence.ABSENT and not step.workers:
+            step.parked |= dict.fromkeys(waiting := list(step.scheduler.ledger.free()), f"found no device: {reason}")
+            self.carry_out(step, step.scheduler.set_aside(waiting, now), now)
         return True
 
     def dismiss(self, step: StepRun, peer: PeerId, reason: str, now: float) -> None:
@@ -364,7 +372,7 @@ class Dispatcher:
             step.builders.add(worker.id)
         if self._offers_view(step, worker):
             step.viewers.add(worker.id)
-        if worker.home and step.settings.runs_programs:
+        if worker.home and (step.settings.runs_programs or self.caller is CallerPresence.PRESENT):
             step.judge = worker.id
         if isinstance(memory := (worker.capabilities or {}).get("memory"), int):
             step.memory_of[worker.id] = memory

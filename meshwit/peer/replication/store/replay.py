@@ -243,7 +243,7 @@ def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:
             journal.record(path, _decode_answer(body, record.buffers, codec))
         case ResultsRecord(path=path):
             for numbers, values, given_up in decode_parts(record, codec):
-                journal.record_items(path, numbers, values)
+                journal.record_items(path, numbers, [None] * len(numbers) if given_up else values)
                 journal.give_up(path, numbers if given_up else (), given_up)
         case StepEndRecord(path=path, failure=failure):
             journal.conclude(path, failure)
@@ -266,6 +266,7 @@ def _late_parts(
 ) -> Iterator[tuple[Sequence[int], list[Any]]]:
     """Results outside the view, except items that a user chose to rerun."""
     for numbers, values, given_up in decode_parts(record, codec):
+        values = [None] * len(numbers) if given_up else values
         kept = {
             number: value for number, value in zip(numbers, values, strict=True) if not journal.runs_again(path, number)
         }

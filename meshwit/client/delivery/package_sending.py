@@ -1,0 +1,30 @@
+"""Stores the packages that a Python job needs on devices that outlast its submitter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+import msgspec
+
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.environments.descriptions import CallerPython
+from meshwit.environments.inventory import inventory_of
+from meshwit.environments.repacking import write_wheel
+from meshwit.environments.sent_packages import pack_metadata
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.delivery.stored_callers import PackageSurvey
+
+
+def store_packages(
+    peer: ControlClient, store: BlobStore, python: CallerPython, modules: Iterable[str]
+) -> list[tuple[str, int]]:
+    """The blob of `sent_packages`, then the wheels for these modules. Raises OSError and PeerError."""
+    inventory, wheels = inventory_of(python.folders), {}
+    pins = [pin for pin in inventory.pinned(modules, python.declared.requirements, {}).pins if pin.tags]
+    survey = msgspec.to_builtins(PackageSurvey(python.version, pins))
+    for name in peer.call("lacking-packages", list[str], survey) if pins else ():
+        wheel = store.put_written(partial(write_wheel, inventory.packages[name]))
+        wheels[name] = wheel.hash, wheel.size
+    metadata = store.put(pack_metadata(inventory, wheels))
+    return [(metadata.hash, metadata.size), *wheels.values()]

@@ -1,0 +1,93 @@
+"""`meshwit result` for a named map; see `KindDelivery`. Its values stay with the job until someone fetches them."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import time
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.blob import Blob
+from meshwit.client import console
+from meshwit.client.delivery.recorded_job import POLL_S, RecordedItem, RecordedJob
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.executor.map_results import MapResults, has_succeeded
+from meshwit.client.executor.map_reuse import list_own_maps
+from meshwit.model.display_text import count_text, one_line, sanitize
+from meshwit.outcome import JobState
+from meshwit.pycall.pickling.function_globals import DeferredCall
+
+FAILURES_SHOWN: Final = 10
+
+
+def deliver(job: RecordedJob, out: Path | None) -> None:
+    """Write the list of a complete map's values as one pickle, without loading any."""
+    results = _read(job)
+    items = [item for _, item in sorted(results.items.items()) if has_succeeded(item)]
+    if out is None or len(items) < len(results.details.calls):
+        return
+    out.mkdir(parents=True, exist_ok=True)
+    file = out / f"map-{job.id}.pickle"
+    with file.with_suffix(".part").open("wb") as target:
+        pickle.dump(list(map(_enclose, items)), target, 5)
+    file.with_suffix(".part").replace(file)
+    job.confirm()
+    console.say(f"wrote {file}")
+
+
+def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
+    """Print a line per value, and the failures."""
+    results = _read(job)
+    total = len(results.details.calls)
+    items = sorted(results.items.items())
+    errors = {number: item.error or "it raised an exception" for number, item in items if not has_succeeded(item)}
+    values = {number: _load(results, number) for number, _ in items if number not in errors}
+    if as_json:
+        state = job.state.value if job.state else "running"
+        listed = [_to_json(values.get(number)) for number in range(total)]
+        print(json.dumps({"id": job.id, "state": state, "values": listed, "errors": errors, "error": job.error}))
+    else:
+        for value in values.values():
+            print(one_line(repr(value), 200))
+        for number in list(errors)[:FAILURES_SHOWN]:
+            console.say(sanitize(f"item {number} failed: {errors[number]}"))
+        if job.error:
+            console.say(sanitize(job.error))
+        hint = f'in Python: meshwit.fetch("{job.id}")' if len(values) == total else f"continue: meshwit resume {job.id}"
+        console.say(f"{len(values):,} of {count_text(total, 'result')}; {hint}")
+    if job.state is JobState.CANCELLED:
+        return ExitCode.CANCELLED
+    return ExitCode.COMPLETED if len(values) == total else ExitCode.FAILED
+
+
+def _read(job: RecordedJob) -> MapResults:
+    if not list_own_maps(job.peer, job.id):
+        raise CommandError("only its owner's devices can read the results of a map")
+    results = MapResults(job)
+    job.rewind()
+    results.update()
+    while job.state is None:
+        time.sleep(POLL_S[0])
+        results.update()
+    return results
+
+
+def _enclose(item: RecordedItem) -> DeferredCall:
+    buffers = [bytearray(part.read() if isinstance(part, Blob) else part) for part in item.value[2]]
+    return DeferredCall(partial(pickle.loads, buffers=buffers), (bytes(item.value[1]),))
+
+
+def _load(results: MapResults, number: int) -> Any:
+    try:
+        return results.load(number)
+    except Exception as reason:  # its class may exist only in the caller's program
+        return f"<cannot be loaded here: {reason}>"
+
+
+def _to_json(value: object) -> object:
+    try:
+        return json.loads(json.dumps(value, allow_nan=False, default=lambda array: array.tolist()))
+    except (TypeError, ValueError, AttributeError, RecursionError):
+        return repr(value)

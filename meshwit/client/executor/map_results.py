@@ -1,0 +1,98 @@
+"""Reads the recorded results of a named map."""
+
+from __future__ import annotations
+
+import pickle
+from typing import Any
+
+import msgspec
+
+from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
+from meshwit.client.task_errors import TaskError, exception_of
+from meshwit.model.job_options import JobOptions
+from meshwit.outcome import JobState
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.stored_callers import StoredCaller
+from meshwit.plugins.python import loaded
+from meshwit.pycall.call_inputs import CallTrace, InputChains
+from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
+
+
+class MapDetails(StoredCaller, frozen=True):
+    """The `DeliveryTerms.details` of a map.
+
+    Attributes:
+        function: the fingerprint of the function, the caller's modules and its settings.
+        calls: that of each call's arguments.
+        installed: the caller's packages, with their versions.
+        classes: see `describe_sent_classes`.
+        chains: those on which its reused results depend.
+    """
+
+    function: bytes
+    calls: list[bytes]
+    installed: list[str]
+    classes: dict[str, tuple[str, bytes]]
+    chains: InputChains
+    options: JobOptions
+
+
+class MapResults:
+    """The results so far. Methods raise PeerError.
+
+    Attributes:
+        items: by number.
+    """
+
+    def __init__(self, job: RecordedJob) -> None:
+        if not job.terms.is_private:
+            raise PeerError(f"the job {job.id} is not a map of yours")
+        self.job = job
+        self.details = job.read_details(MapDetails)
+        self.items: dict[int, RecordedItem] = {}
+        self._has_classes = False
+
+    @property
+    def has_ended(self) -> bool:
+        """As of the last `update`. A held map continues by itself."""
+        return self.job.state not in (None, JobState.HELD)
+
+    def update(self) -> list[RecordedItem]:
+        """Read and return what is new."""
+        new = []
+        for item in self.job.read_new_items():
+            if isinstance(item, RecordedItem):
+                self.items[item.number] = item
+                new.append(item)
+            else:
+                self.items.pop(item.number, None)
+        return new
+
+    def load(self, number: int) -> Any:
+        """The value of an item. Raises the exception of its call."""
+        if not self._has_classes:
+            adopt_sent_classes(self.details.classes)
+            self._has_classes = True
+        item = self.items[number]
+        if has_succeeded(item):
+            return loaded(*item.value[1:3])
+        error: BaseException = TaskError(item.error or "the call has failed")
+        if isinstance(item.value, tuple | list):
+            error = exception_of(*loaded(*item.value[1:3]))
+        elif isinstance(item.value, bytes):
+            try:
+                error = exception_of(*loaded(item.value, ()))
+            except (ImportError, AttributeError, pickle.UnpicklingError) as reason:
+                error.add_note(f"its exception cannot be loaded here: {reason}")
+        error.add_note(f"item {number} of the map")
+        raise error
+
+
+def has_succeeded(item: RecordedItem) -> bool:
+    """Whether a call has returned a value."""
+    return not item.error and isinstance(item.value, tuple | list) and bool(item.value[0])
+
+
+def read_trace(item: RecordedItem) -> CallTrace:
+    """The trace of a call that has succeeded."""
+    return msgspec.msgpack.decode(item.value[3][0], type=CallTrace)

@@ -1,0 +1,186 @@
+"""Turns a function and its inputs into a stored job: one Grid step over pickled calls."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import reprlib
+import sys
+import tempfile
+import uuid
+import zipfile
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.blob import Blob
+from meshwit.client import session
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.delivery.package_sending import store_packages
+from meshwit.client.delivery.sending import store_details
+from meshwit.client.executor.call_streams import SAME_PYTHON, store_large_fields
+from meshwit.client.executor.map_results import MapDetails
+from meshwit.client.jobs.job_placement import JobRequest, detach_on_mesh
+from meshwit.client.jobs.option_keywords import pin_home
+from meshwit.client.mesh import no_peer_error
+from meshwit.codec import Codec
+from meshwit.environments.caller import describe_caller, source_packages
+from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, THIS_PYTHON
+from meshwit.environments.inventory import inventory_of
+from meshwit.lang.runtime.commands import StepCommand
+from meshwit.lang.runtime.retracing import Retracer
+from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.display_text import one_line
+from meshwit.model.job_options import JobOptions
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.delivery.stored_callers import ReusedResults
+from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
+from meshwit.plugins.python import with_short_head
+from meshwit.programs.call_queries import locate
+from meshwit.pycall.call_inputs import InputChains, hash_content
+from meshwit.pycall.caller_state.module_settings import SETTINGS
+from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
+from meshwit.pycall.caller_state.program_modules import MODULES
+from meshwit.pycall.caller_state.program_state import current_program, own_module_names
+from meshwit.pycall.function_calls import INLINE_BYTES_MAX, PackedFunction, dumps_with_files, pack_call, pack_function
+from meshwit.pycall.pickling.fingerprints import describe_sent_classes, fingerprint_value
+from meshwit.pycall.pickling.package_versions import loaded_packages
+from meshwit.pycall.pickling.used_names import imported_packages
+from meshwit.pycall.pickling_errors import annotate_pickling_error
+
+CALLS_MAX: Final = 1_000_000
+"""All inputs are stored before the first call, so endless ones must be refused."""
+INLINE_TOTAL_BYTES_MAX: Final = 64 * 1024 * 1024
+"""For the calls in the job's specification. Beyond it, all but the shortest are blobs."""
+KEEP_S: Final = 30 * 86_400.0
+_SHORT_BYTES: Final = 200
+_ARGUMENTS: Final = re.compile(rb"argv|parse_\w*args")
+_JOB: Final = "Calls"
+_SCRIPT: Final = f"""Job:{_JOB}(Array:calls) {{
+    ProcessingOptions:options = ProcessingOptions(
+        OnError: "Skip", Requires: "{ANSWERS_CALLS} and ({SAME_PYTHON} or {BUILDS_ENVIRONMENTS})");
+    Grid.ForEach(call in calls, options) => Python.CallStored(call);
+}}
+"""
+
+
+class MapSubmission:
+    """A snapshot of a function, its inputs and its caller. Raises the errors of pickling, ValueError and OSError.
+
+    Attributes:
+        function, calls, installed: see `MapDetails`.
+        archived: the stamp of each file among the caller's modules.
+    """
+
+    def __init__(
+        self, function: Callable[..., Any], inputs: Iterable[tuple[Any, ...]], name: str, options: JobOptions
+    ) -> None:
+        self.name, self.options, self.folder = name, options, os.getcwd()
+        self.calls: list[bytes] = []
+        self._store = BlobStore(user_folder())
+        self._items: list[tuple[Any, ...]] = []
+        self._inline_bytes = 0
+        try:
+            code = pack_function(function, self._store).code or dumps_with_files(function)
+            fingerprint = fingerprint_value(function)
+        except Exception as reason:  # pickle can raise anything
+            raise annotate_pickling_error(reason, function) from None
+        self._code = code if isinstance(code, Blob) else self._store.put(code)
+        for arguments in inputs:
+            if len(self.calls) >= CALLS_MAX:
+                raise ValueError(f"a stored map takes at most {CALLS_MAX:,} items: pass them in batches")
+            try:
+                self._add_call(arguments)
+            except Exception as reason:
+                raise annotate_pickling_error(reason, function, arguments, {}) from None
+        self._python = describe_caller(own_module_names(), None, sends_bytecode=True)
+        self._imports = {*self._python.imported, str(getattr(function, "__module__", "")).partition(".")[0]}
+        self._imports |= imported_packages(function.__code__) if hasattr(function, "__code__") else set()
+        self.function = fingerprint_value((THIS_PYTHON, fingerprint, self._describe_program()))
+        packages = inventory_of(self._python.folders).packages.values()
+        self.installed = [package.info.name for package in packages]
+        self.installed += [package.pin.digest for package in packages if package.read("direct_url.json")]
+
+    def _add_call(self, arguments: tuple[Any, ...]) -> None:
+        limit = INLINE_BYTES_MAX if self._inline_bytes < INLINE_TOTAL_BYTES_MAX else _SHORT_BYTES
+        head, buffers = pack_call(PackedFunction(), arguments, {})
+        head, buffers = with_short_head(head, buffers, limit)
+        parts = [self._store.put(buffer) if buffer.nbytes > limit else bytes(buffer) for buffer in buffers]
+        self._inline_bytes += len(head) + sum(len(part) for part in parts if isinstance(part, bytes))
+        self._items.append((one_line(", ".join(map(_label, arguments)), 80), head, parts, self._code))
+        self.calls.append(fingerprint_value(arguments))
+
+    def _describe_program(self) -> list[object]:
+        """Take the caller's state, and return what of it can change results. Later imports are observed in calls."""
+        SETTINGS.invalidate_cache()
+        files, modules = {}, []
+        if packed := MODULES.current():
+            with zipfile.ZipFile(io.BytesIO(packed)) as archive:
+                files = {name: archive.read(name) for name in archive.namelist()}
+            modules.append((self._store.put(packed).hash, len(packed)))
+        self.archived = {name: hash_content(data) for name, data in files.items()}
+        program = current_program(owner=uuid.uuid4().hex, modules=modules, packages=loaded_packages())
+        sources = {_module_name(name): data for name, data in files.items() if name.endswith(".py")}
+        self._program = msgspec.structs.replace(
+            store_large_fields(program, self._store),
+            environment={},
+            authkey=b"",
+            sources=sources | program.sources,  # the files may be edited before the job ends
+            python=self._python,
+            temporary_identity=locate(tempfile.gettempdir()).identity,
+            source_packages=source_packages(),
+            traces_inputs=True,
+        )
+        loaded = {name: stamp for name, stamp in self.archived.items() if _module_name(name) in sys.modules}
+        # A notebook's kernel has other arguments at each start.
+        reads_arguments = any(map(_ARGUMENTS.search, (self._code.read(), *(files[name] for name in loaded))))
+        settings = [
+            (setting.setter, setting.name, setting.value)
+            for setting in PROCESS_SETTINGS.list_changed()
+            if reads_arguments or setting.name != "argv"
+        ]
+        return [loaded, program.settings, program.values, settings, list(map(tuple, program.imports))]
+
+    def start(self, peer: ControlClient, reused: Mapping[int, Any], chains: InputChains) -> str:
+        """Submit the job with these results of an earlier one, and return its id. Raises PeerError and OSError."""
+        program = session.compile(_SCRIPT, self.name)
+        packages = store_packages(peer, self._store, self._python, self._imports)
+        results = []
+        if reused:
+            requests = Retracer(program, _JOB, [self._items[:1]]).requests()
+            path = next(request.path for request in requests if isinstance(request, StepCommand))
+            header, buffers, blobs = Codec([self._store.wire_type()]).encode_with_blobs(list(reused.values()))
+            encoded = ReusedResults(path, list(reused), bytes(header), list(map(bytes, buffers)))
+            results = [store_details(encoded), *blobs]
+        details = MapDetails(
+            program=self._program,
+            packages=packages[0][0],
+            reused=results[0][0] if results else "",
+            function=self.function,
+            calls=self.calls,
+            installed=self.installed,
+            classes=describe_sent_classes(),
+            chains=chains,
+            options=self.options,
+        )
+        inputs = [*self._program.modules, *self._program.stored.values(), *packages, *results]
+        terms = DeliveryTerms(JobKind.MAP, details=store_details(details), inputs=inputs, is_private=True)
+        requires = pin_home(self.options.requires, peer.mesh().me.name)
+        queue = msgspec.structs.replace(self.options, requires=requires, title=self.options.title or self.name)
+        fields = {"queue": queue, "delivery": terms, "keep_s": KEEP_S, "roots": [Path(self.folder)]}
+        if (job := detach_on_mesh(JobRequest(program, program.jobs[_JOB], [self._items], options=fields))) is None:
+            raise no_peer_error()
+        return job
+
+
+def _module_name(file: str) -> str:
+    return re.sub(r"(/__init__)?\.[^/]*$", "", file).replace("/", ".")
+
+
+def _label(argument: object) -> str:
+    is_plain = type(argument).__module__.partition(".")[0] in ("builtins", "pathlib", "datetime")
+    text = reprlib.repr(argument) if is_plain or getattr(argument, "shape", None) == () else type(argument).__name__
+    return text.encode(errors="replace").decode()

@@ -1,0 +1,58 @@
+"""A caller's packages as a job takes them along: the metadata of all, and wheels of those that other devices lack."""
+
+from __future__ import annotations
+
+import io
+import tempfile
+import zipfile
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.environments.caller import package_folders
+from meshwit.environments.descriptions import BuildError, PackagePin, PinnedPackages, PinQuery
+from meshwit.environments.inventory import Inventory, inventory_of
+
+_METADATA: Final = ("METADATA", "PKG-INFO", "RECORD", "WHEEL", "INSTALLER", "direct_url.json", "top_level.txt")
+_WHEELS: Final = "wheels.json"
+
+
+def list_lacking(pins: Iterable[PackagePin]) -> list[str]:
+    """The names of those that this interpreter does not have."""
+    own = inventory_of(package_folders()).packages
+
+    def is_installed(pin: PackagePin) -> bool:
+        here = own[pin.name].pin
+        return here.has_contents_of(pin) if pin.is_private else here.public_version == pin.public_version
+
+    return [pin.name for pin in pins if pin.name not in own or not is_installed(pin)]
+
+
+def pack_metadata(inventory: Inventory, wheels: Mapping[str, tuple[str, int]]) -> bytes:
+    """A reproducible archive; `wheels` are blobs by package. Raises OSError."""
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        archive.writestr(zipfile.ZipInfo(_WHEELS), msgspec.json.encode(wheels, order="sorted"))
+        for package in inventory.packages.values():
+            for file in filter(Path.is_file, (package.info / name for name in _METADATA)):
+                entry = zipfile.ZipInfo(f"{package.info.name}/{file.name}")
+                archive.writestr(entry, file.read_bytes(), zipfile.ZIP_DEFLATED, 1)
+    return packed.getvalue()
+
+
+def pin_sent(packed: memoryview, query: PinQuery) -> PinnedPackages:
+    """Answer as the caller's device would."""
+    with tempfile.TemporaryDirectory() as folder, zipfile.ZipFile(io.BytesIO(packed)) as archive:
+        archive.extractall(folder)
+        return Inventory([folder]).pinned(query.modules, query.requirements, query.markers)
+
+
+def find_sent_wheel(packed: memoryview, pin: PackagePin) -> tuple[str, int]:
+    """The blob of a package. Raises BuildError."""
+    with zipfile.ZipFile(io.BytesIO(packed)) as archive:
+        wheels = msgspec.json.decode(archive.read(_WHEELS), type=dict[str, tuple[str, int]])
+    if pin.name not in wheels:
+        raise BuildError(f"{pin.name} was not sent ahead")
+    return wheels[pin.name]

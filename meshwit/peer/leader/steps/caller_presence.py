@@ -1,0 +1,27 @@
+"""Decides which failures of a stored map's calls count while the caller's device is away. Core."""
+
+from __future__ import annotations
+
+import enum
+
+import msgspec
+
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.steps.retries import NEEDS_SUBMITTER
+
+
+class CallerPresence(enum.Enum):
+    """Whether the leader of stored Python calls has their caller's files and packages."""
+
+    PRESENT = enum.auto()
+    ABSENT = enum.auto()
+
+
+def defer_to_caller(fault: TaskFault) -> TaskFault:
+    """Let an item wait unless its function has raised an exception of its own, or run out of time."""
+    if fault.pickled or fault.kind in ("environment", "timeout"):
+        return fault
+    kind, _, detail = fault.message.partition(": ")
+    reason = detail if kind.endswith("ForeignFileError") else fault.message
+    is_phrase = reason.startswith(("uses ", "starts ", "has "))
+    return msgspec.structs.replace(fault, kind=NEEDS_SUBMITTER, message=reason if is_phrase else f"failed: {reason}")

@@ -1,0 +1,237 @@
+"""Observes the files and variables that the calls of a named map use in this process; see `call_inputs`."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+import sys
+import threading
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from types import BuiltinFunctionType
+from typing import Any, Final
+
+import msgspec
+
+import meshwit
+from meshwit.environments.caller import package_folders
+from meshwit.model.job_environment import describes_device
+from meshwit.outcome import PickledError
+from meshwit.pycall.call_inputs import ABSENT, CallInput, CallTrace, InputKind, stamp_path
+from meshwit.pycall.pickling.by_value import CALL_BEGINS
+from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
+from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, ForeignFiles, asks_for_itself
+from meshwit.pycall.worker.outside_paths import is_hidden
+from meshwit.pycall.worker.package_watch import MissingPackageError
+from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES
+
+_STATUS_EVENT: Final = "meshwit.status"
+_READS: Final = {_STATUS_EVENT: InputKind.STATUS, "os.listdir": InputKind.LISTING, "os.scandir": InputKind.LISTING}
+_WRITES: Final = {"os.mkdir": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "os.rename": 2}
+"""With the number of leading arguments that are paths."""
+_OPAQUE: Final = PROGRAM_EVENTS | {"os.fork", PROGRAM_FILE}
+_WATCHED: Final = frozenset({*_READS, *_WRITES, *_OPAQUE, "open", "exec", "sqlite3.connect", CALL_BEGINS})
+_SPAWNERS: Final = tuple(f"multiprocessing.popen_{name}" for name in ("spawn_posix", "spawn_win32", "forkserver"))
+_SYSTEM: Final = ("/proc/", "/sys/", "/dev/null", "/dev/urandom", "/dev/shm/sem.", "/usr/share/", "/usr/lib")
+_PATH_CHARS_MAX: Final = 1024
+
+
+class InputWatch:
+    """Create it before the process's `ForeignFiles`, and `start` it afterwards, so that it sees files once fetched.
+
+    Args:
+        stores, scratch: folders of this device.
+    """
+
+    def __init__(self, stores: Sequence[Path], scratch: Path) -> None:
+        own = *stores, scratch, os.path.dirname(os.__file__), *package_folders(), *meshwit.__path__
+        self._ignored = tuple(os.path.join(folder, "") for folder in own)
+        self._modules = str(scratch / MODULES)
+        self._folder = ""
+        self._process, self._links = uuid.uuid4().hex[:16], 0
+        self._is_active = False
+        self._busy: set[int] = set()
+        self._known: set[CallInput] = set()
+        self._read: dict[tuple[InputKind, str], str] = {}
+        self._written: set[str] = set()
+        self._appended: set[str] = set()
+        self._mentioned: set[str] = set()
+        self._contents: dict[str, tuple[str, str]] = {}
+        _audit_status_calls()
+
+    def start(self) -> None:
+        """Begin in the caller's folder, or its copy. What modules read from now on counts for the first call."""
+        if self._folder:
+            return
+        self._folder, self._is_active = os.path.join(os.getcwd(), ""), True
+        if ForeignFiles.current is None:
+            native_files.install()
+        sys.addaudithook(self._audit)
+        environ: Any = os._Environ
+        lookup = environ.__getitem__
+
+        def read_variable(variables: object, name: str | bytes) -> Any:
+            is_ours = str(sys._getframe(1).f_globals.get("__name__")).startswith("meshwit.peer.")
+            if self._is_active and not is_ours and not describes_device(os.fsdecode(name)):
+                self._read[InputKind.VARIABLE, os.fsdecode(name)] = ABSENT
+            return lookup(variables, name)
+
+        environ.__getitem__ = read_variable
+
+    def pause(self) -> None:
+        """Observe nothing until the next call."""
+        self._is_active = False
+
+    def traced(self, function: Callable[[Any], Any], *, is_caller_absent: bool) -> Callable[[Any], Any]:
+        """Wrap a task to add its `CallTrace` to its result.
+
+        Without the caller's device, an exception that may be due to this device is not the call's outcome.
+        """
+
+        def call(item: Any) -> Any:
+            self._is_active, self._written, self._mentioned = True, set(), set()
+            try:
+                outcome = function(item)
+            except PickledError as error:
+                if is_caller_absent and isinstance(error.reason, OSError | ImportError | MissingPackageError):
+                    raise error.reason from error.reason.__cause__
+                raise
+            finally:
+                self.pause()
+            with self._unobserved():
+                return *outcome, [msgspec.msgpack.encode(self._take_trace())]
+
+        return call
+
+    def _take_trace(self) -> CallTrace:
+        if any(map(sys.modules.__contains__, _SPAWNERS)):
+            self._read[InputKind.UNKNOWN, ""] = ABSENT
+        for path in self._mentioned - self._written - self._appended:  # for native code that raises no events
+            if os.path.isfile(path):
+                self._note_read(InputKind.CONTENT, path)
+        written = {path: stamp_path(InputKind.CONTENT, path) for path in self._written}
+        observed = {
+            self._describe(InputKind.CONTENT, name, written[name])
+            if name in written and kind is not InputKind.LISTING
+            else self._describe(kind, name, stamp)
+            for (kind, name), stamp in self._read.items()
+        }
+        new, self._read = sorted(observed - self._known), {}
+        self._known |= observed
+        self._links += bool(new)
+        outputs = [self._describe(InputKind.CONTENT, path, stamp) for path, stamp in written.items() if stamp]
+        return CallTrace(self._process if self._links else "", self._links, new, outputs)
+
+    def _describe(self, kind: InputKind, name: str, stamp: str) -> CallInput:
+        if name.startswith(self._modules):
+            kind, name = InputKind.ARCHIVED, name.partition(f"{ABOVE}{os.sep}")[2]
+        elif os.path.join(name, "").startswith(self._folder):
+            name = name[len(self._folder) :]
+        return CallInput(kind, os.fsencode(name.replace(os.sep, "/")), stamp)
+
+    def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if not self._is_active or event not in _WATCHED or threading.get_ident() in self._busy:
+            return
+        if ForeignFiles.current is not None and ForeignFiles.current.is_busy:
+            return
+        if event == "exec" or not asks_for_itself():
+            with self._unobserved():
+                self._observe(event, arguments)
+
+    def _observe(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event in _OPAQUE:
+            self._read[InputKind.UNKNOWN, ""] = ABSENT
+        elif event == CALL_BEGINS:
+            self._mentioned.update(filter(None, map(self._resolve, _list_mentions(*arguments))))
+        elif event in _WRITES:
+            self._written.update(filter(None, map(self._resolve, arguments[: _WRITES[event]])))
+        elif event == "exec":
+            self._note_read(InputKind.CONTENT, self._resolve(getattr(arguments[0], "co_filename", "")))
+        elif path := self._resolve("." if arguments[0] is None else arguments[0]):
+            if event in _READS:
+                self._note_read(_READS[event], path)
+            elif event == "open" and arguments[1:] != (None, 0):
+                self._note_opened(path, arguments[2])
+            else:
+                self._note_native(path)
+                self._note_read(InputKind.CONTENT, "" if event == "open" else f"{path}-wal")
+
+    def _note_opened(self, path: str, flags: int) -> None:
+        if not flags & (os.O_WRONLY | os.O_TRUNC | os.O_EXCL):
+            self._note_read(InputKind.CONTENT, path)
+        if flags & (os.O_WRONLY | os.O_RDWR):
+            (self._appended if flags & os.O_APPEND else self._written).add(path)
+
+    def _note_native(self, path: str) -> None:
+        """Native code may create the path, expand it as a pattern, or read all below it."""
+        while glob.has_magic(path) and not os.path.exists(path):
+            path = os.path.dirname(path)
+        self._note_read(InputKind.CONTENT, path)
+        if not os.path.exists(path):
+            self._written.add(path)
+        for folder, _, names in os.walk(path):
+            self._note_read(InputKind.LISTING, folder)
+            for name in names:
+                self._note_read(InputKind.STATUS, os.path.join(folder, name))
+
+    def _note_read(self, kind: InputKind, path: str) -> None:
+        if not path or self._read.get((kind, path)):
+            return
+        if path.startswith(self._modules) and not (kind is InputKind.CONTENT and os.path.isfile(path)):
+            return
+        if kind is InputKind.CONTENT:
+            status = stamp_path(InputKind.STATUS, path)
+            if path not in self._contents or self._contents[path][0] != status:
+                self._contents[path] = status, stamp_path(kind, path)
+        self._read[kind, path] = self._contents[path][1] if kind is InputKind.CONTENT else stamp_path(kind, path)
+
+    def _resolve(self, given: object) -> str:
+        """The absolute path; empty unless it can be one of the caller's."""
+        if not isinstance(given, str | bytes | os.PathLike) or (name := os.fsdecode(given))[:1] in ("", "<"):
+            return ""
+        inside = os.path.join(path := os.path.abspath(name), "")
+        is_remote, is_in_folder = ForeignFiles.current is not None, inside.startswith(self._folder)
+        if is_remote and (is_in_folder or path.startswith(self._modules)):
+            return path
+        if inside.startswith(self._ignored) or (path.startswith(_SYSTEM) and not is_in_folder):
+            return ""
+        is_of_device = is_remote and (self._folder.startswith(inside) or (is_hidden(path) and not os.path.isfile(path)))
+        return "" if is_of_device else path
+
+    @contextlib.contextmanager
+    def _unobserved(self) -> Iterator[None]:
+        self._busy.add(threading.get_ident())
+        try:
+            with ForeignFiles.current.unwatched() if ForeignFiles.current else contextlib.nullcontext():
+                yield
+        finally:
+            self._busy.discard(threading.get_ident())
+
+
+def _list_mentions(function: Any, arguments: tuple[Any, ...]) -> list[object]:
+    values = list(arguments)
+    if code := getattr(function, "__code__", None):
+        values += [*code.co_consts, *map(getattr(function, "__globals__", {}).get, code.co_names)]
+    return [value for value in values if isinstance(value, str | Path) and len(str(value)) <= _PATH_CHARS_MAX]
+
+
+def _audit_status_calls() -> None:
+    """Python raises no audit event for these."""
+    tests = [(os.path, name) for name in ("exists", "lexists", "isfile", "isdir")]
+    for module, name in ((os, "stat"), (os, "lstat"), (os, "access"), *tests):
+        if isinstance(original := getattr(module, name), BuiltinFunctionType):
+            setattr(module, name, _audited(original))
+
+
+def _audited(original: Callable[..., Any]) -> Callable[..., Any]:
+    def call(path: Any, *arguments: Any, **named: Any) -> Any:
+        sys.audit(_STATUS_EVENT, path)
+        return original(path, *arguments, **named)
+
+    for supported in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks, os.supports_effective_ids):
+        if original in supported:
+            supported.add(call)
+    return call

@@ -1,0 +1,57 @@
+"""Futures as the arguments of later calls."""
+
+import operator
+from concurrent.futures import Future, wait
+
+import pytest
+
+import meshwit
+
+
+@pytest.fixture(scope="module")
+def executor():
+    with meshwit.Executor(here=True) as executor:
+        yield executor
+
+
+def test_results_replace_futures_and_other_arguments_are_copied(executor):
+    gate, offsets = Future(), [10]
+    parts = [executor.submit(pow, gate, exp=power) for power in (1, 2)]
+    total = executor.submit(lambda a, b, c: sum(a) + sum(b) + c["k"], parts, offsets, c={"k": parts[0]})
+    offsets.append(1000)
+    gate.set_result(3)
+    assert total.result(60) == 3 + 9 + 10 + 3
+
+
+def test_a_failure_reaches_the_end_of_a_long_chain(executor):
+    gate = Future()
+    last = executor.submit(operator.truediv, 1, gate)
+    for _ in range(1200):
+        last = executor.submit(max, last, Future())
+    gate.set_result(0)
+    assert isinstance(last.exception(60), ZeroDivisionError)
+
+
+def test_cancellation_reaches_only_later_calls(executor):
+    first = executor.submit(abs, gate := Future())
+    second = executor.submit(abs, first)
+    assert first.cancel()
+    assert wait([second], 60).done and second.cancelled() and not gate.done()
+
+
+def test_waiting_calls_run_after_shutdown():
+    executor = meshwit.Executor(here=True)
+    last = executor.submit(str, executor.submit(abs, gate := Future()))
+    executor.shutdown(wait=False)
+    with pytest.raises(RuntimeError, match="shutdown"):
+        executor.submit(abs, 1)
+    gate.set_result(-1)
+    executor.shutdown()
+    assert last.result(0) == "1"
+
+
+def test_shutdown_can_cancel_waiting_calls():
+    executor = meshwit.Executor(here=True)
+    waiting = executor.submit(abs, Future())
+    executor.shutdown(cancel_futures=True)
+    assert waiting.cancelled()

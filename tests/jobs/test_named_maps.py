@@ -1,0 +1,173 @@
+"""Named maps on devices without a shared disk."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import textwrap
+
+import pytest
+
+from tests.mesh.devices import wait_for, wait_until_all_know
+from tests.programs.hosts import Shell, separate_hosts
+
+HEAD = "import dataclasses, functools, json, os, sys, time, uuid, meshwit\n"
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    with separate_hosts(2) as found:
+        yield found
+
+
+@pytest.fixture
+def shell(hosts, request):
+    return Shell(hosts[0] / request.node.name, hosts[1][0])
+
+
+def run(shell, source, before="", code=0):
+    (shell.folder / "main.py").write_text(HEAD + textwrap.dedent(source))
+    return json.loads(shell(f"{before} timeout 120 python main.py", code).stdout or "null")
+
+
+def elsewhere(hosts):
+    return Shell(hosts[1][1].folder / "user", hosts[1][1])
+
+
+def test_a_repeated_map_reuses_only_what_is_unchanged(shell, hosts):
+    source = """
+        @dataclasses.dataclass
+        class Fit:
+            value: int
+            call: str
+        WORDS = {"a", "b", "c", "d"}
+        @functools.cache
+        def offset():
+            return int(open("offset").read())
+        def fit(n):
+            return Fit(n * len(WORDS) + offset(), uuid.uuid4().hex)
+        fits = list(meshwit.map(fit, ITEMS, name="fit"))
+        assert all(type(one) is Fit for one in fits)
+        print(json.dumps(list(zip(*map(dataclasses.astuple, fits)))))
+    """
+    (shell.folder / "offset").write_text("1")
+    values, calls = run(shell, source.replace("ITEMS", "range(6)"))
+    assert values == [4 * n + 1 for n in range(6)]
+    values, later = run(shell, "\n" + source.replace("ITEMS", "[9, 2, 2, 0]"))
+    assert values == [37, 9, 9, 1]
+    assert [calls.index(call) if call in calls else None for call in later] == [None, 2, None, 0]
+    (shell.folder / "offset").write_text("2")
+    assert run(shell, source.replace("ITEMS", "[9, 2, 2, 0]"))[0] == [38, 10, 10, 2]
+    assert run(elsewhere(hosts), "print([fit.value for fit in meshwit.fetch('fit')])") == [38, 10, 10, 2]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("place", ["home", "not home"])
+def test_each_kind_of_change_is_noticed(shell, place):
+    source = f"""
+        import helper
+        def describe(n):
+            import later
+            open(f"out/{{n}}", "w").write("x")
+            found = [helper.A, later.B, os.environ["RATE"], len(os.listdir("data")), os.path.exists("flag")]
+            return found, uuid.uuid4().hex
+        print(json.dumps(list(meshwit.map(describe, range(2), name={place!r}, requires={place!r}))[1]))
+    """
+    first = run(shell, source, "mkdir data out; echo A=1 >helper.py; echo B=1 >later.py; RATE=1")
+    assert first[0] == [1, 1, "1", 0, False]
+    assert run(shell, source, "echo >unrelated.py; OTHER=1 RATE=1") == first
+    assert run(shell, source, "echo A=22 >helper.py; RATE=1")[0] == [22, 1, "1", 0, False]
+    assert run(shell, source, "echo B=22 >later.py; RATE=1")[0] == [22, 22, "1", 0, False]
+    assert run(shell, source, "RATE=2")[0] == [22, 22, "2", 0, False]
+    assert run(shell, source, "touch data/a; RATE=2")[0] == [22, 22, "2", 1, False]
+    assert run(shell, source, "touch flag; RATE=2")[0] == [22, 22, "2", 1, True]
+    run(shell, source, "rm out/1; RATE=2")
+    assert (shell.folder / "out/1").read_text() == "x"
+
+
+@pytest.mark.long
+def test_after_a_crash_each_call_has_run_once(shell):
+    source = """
+        def square(n):
+            time.sleep(0.5)
+            with open("calls", "a") as log:
+                print(n, file=log)
+            return n * n
+        results = meshwit.map(square, range(20), name="crash")
+        if "CRASH" in os.environ:
+            next(results), os._exit(9)
+        print(list(results))
+    """
+    run(shell, source, "CRASH=1", code=9)
+    assert run(shell, source) == [n * n for n in range(20)]
+    assert sorted(map(int, (shell.folder / "calls").read_text().split())) == list(range(20))
+
+
+@pytest.mark.long
+def test_failures_and_commands(shell):
+    source = """
+        def check(n):
+            return {0: "a", 1: "b"}[n if os.path.exists("broken") else 0] + uuid.uuid4().hex
+        job = meshwit.map(check, range(3), name="check", detach=True)
+        try:
+            job.result()
+        except KeyError as error:
+            print(json.dumps([job.id, error.args]))
+    """
+    job, arguments = run(shell, source, "touch broken;")
+    assert arguments == [2]
+    before = json.loads(shell("meshwit result check --json", 1).stdout)["values"]
+    shell("rm broken; meshwit resume check && meshwit resume check --items 0 && meshwit result check --out copy")
+    after = pickle.loads((shell.folder / f"copy/map-{job}.pickle").read_bytes())
+    assert [value[0] for value in after] == ["a", "b", "a"]
+    assert [old == new for old, new in zip(before, after, strict=True)] == [False, True, False]
+
+
+@pytest.mark.long
+def test_many_items_large_values_and_none(shell):
+    source = """
+        import numpy
+        assert list(meshwit.map(abs, [], name="none")) == []
+        assert list(meshwit.map(pow, range(20_000), [2] * 20_000, name="many")) == [n * n for n in range(20_000)]
+        for count in (2, 3):
+            arrays = meshwit.map(lambda a: a + 1, [numpy.full(10**6, n) for n in range(count)], name="large")
+            assert [a.sum() for a in arrays] == [10**6 * (n + 1) for n in range(count)]
+        assert list(meshwit.map(bytes.upper, [b"a" * 10**6], name="bytes")) == [b"A" * 10**6]
+    """
+    run(shell, source)
+
+
+@pytest.mark.long
+def test_maps_continue_without_their_submitter(shell, hosts):
+    home, other = hosts[1]
+    info = shell.folder / "site-packages/lab-1.0.dist-info"
+    info.mkdir(parents=True)
+    (info.parent / "lab.py").write_text("__version__ = '1.0'\nGAIN = 100")
+    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: lab\nVersion: 1.0\n")
+    (info / "WHEEL").write_text("Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+    (info / "direct_url.json").write_text('{"url": "file:///lab.whl", "archive_info": {}}')
+    (info / "RECORD").write_text(f"lab.py,,\n{info.name}/METADATA,,\n{info.name}/WHEEL,,\n{info.name}/RECORD,,\n")
+    source = """
+        sys.path.append("site-packages")
+        import helper, lab
+        def measure(n):
+            return n * lab.GAIN + helper.A + len(os.environ["TOKEN"])
+        def read(n):
+            return n if n != 1 else os.path.exists("data.txt") and open("data.txt").read()
+        first = meshwit.map(time.sleep, [2] * 14, detach=True)
+        print(json.dumps([meshwit.map(f, range(4), name=f.__name__, after=first).id for f in (measure, read)]))
+    """
+    _, reading = run(shell, source, "echo A=1 >helper.py; printf mine >data.txt; TOKEN=s3cr3t-t0ken")
+    home.kill()
+    assert run(elsewhere(hosts), "print(meshwit.fetch('measure'))") == [13, 113, 213, 313]
+    wait_for(lambda: other.job(reading)["state"] == "held", "the map to wait", other)
+    assert "uses the file data.txt" in other.job(reading)["held_question"]
+    files = [file for device in hosts[1] for file in device.folder.rglob("*") if file.is_file()]
+    assert {file.name for file in files if b"s3cr3t-t0ken" in file.read_bytes()} == {"private.msgpack"}
+    other.kill()
+    for device in hosts[1]:
+        device.up()
+    for device in hosts[1]:
+        device.wait_until_up()
+    wait_until_all_know(hosts[1])
+    assert run(elsewhere(hosts), "print(json.dumps(meshwit.fetch('read')))") == [0, "mine", 2, 3]
