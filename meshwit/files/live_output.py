@@ -79,7 +79,8 @@ def _replace_root(data: bytes, root: bytes, real_root: bytes) -> tuple[bytes, in
     """As for the final output. Also returns the number of bytes used: an end that may become the root must wait."""
     if not root:
         return data, len(data)
-    last = data.rfind(root + b"/")
-    first_open = max(len(data) - len(root), last + len(root) + 1 if last >= 0 else 0)
+    first_open = max(0, len(data) - len(root))
     used = next(at for at in range(first_open, len(data) + 1) if root.startswith(data[at:]))
+    while data.endswith(root, 0, used):  # its replacement depends on what follows
+        used -= len(root)
     return data[:used].replace(root + b"/", real_root + b"/").replace(root, real_root or b"/"), used

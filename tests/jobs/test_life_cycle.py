@@ -72,7 +72,9 @@ def one_item_retried(mesh, kind, shell):
     line = kind.submit(shell.folder.name, run=run) if isinstance(kind, Each) else kind.submit(shell.folder.name)
     job = shell(line).stdout.strip()
     shell(f"meshwit result {job} --wait")
-    for name in sorted(name for name in kind.outputs if name.startswith(("in/", "frames/")))[:1] if kind.has_files else ():
+    for name in (
+        sorted(name for name in kind.outputs if name.startswith(("in/", "frames/")))[:1] if kind.has_files else ()
+    ):
         (shell.folder / name).write_bytes(b"damaged")
     shell(f"meshwit resume {job} --items 0 --again")
     return job

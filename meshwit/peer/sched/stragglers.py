@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.effects import Assign, Drop, Effect, Lost, TakeBack
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import GivenBatch, Holder, ItemState, Reason, StepLedger
@@ -183,7 +184,8 @@ class Stragglers:
         moving = forecast.moving_s(taker, self._ledger.unsettled_items(batch)) if forecast.moves else 0.0
         moving += batch.left * forecast.config.send_s
         sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
-        is_overdue = self.is_overdue(batch, now)
+        # A lender that stalls must keep its item until the verifier has noticed, and leaves it out.
+        is_overdue = self.is_overdue(batch, now) and not is_outsider(batch.owner.peer)
         if not is_overdue and sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
             return []
         room = self._bound() - self.wasted - self.at_stake(now)
