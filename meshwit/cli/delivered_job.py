@@ -36,6 +36,8 @@ def follow_delivered(
         return None
     if outcome.state is JobState.HELD:
         raise CommandError(f"{view.label} is held: {outcome.error and outcome.error.message}", code=ExitCode.FAILED)
+    for line in () if options.quiet else watching.borrowed.lines():
+        console.say(line)
     job = write_results(client, view, options.given_out, fetches=fetches, quiet=options.quiet)
     return find_delivery(job.terms.kind).report(job, as_json=options.as_json)
 

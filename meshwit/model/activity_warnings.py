@@ -15,6 +15,8 @@ import msgspec
 
 WARNINGS_MAX: Final = 50
 """Warnings kept for one task or inline call."""
+LOG_CODE: Final = "program-log"
+"""Marks no warning, but a program's routine output. It goes to the job's log, and is not shown unasked."""
 _CHARS_MAX: Final = 1000
 
 

@@ -27,6 +27,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         is_private: only the devices of the submitter's owner store and lead it. They also get the caller's variables.
         starts_at_home: if it is scheduled, no other device may start it.
         manifest: the `FolderManifest`, if the job works on a folder and records its changes.
+        may_expire: no device awaits the results, so they expire even if nobody has fetched them.
     """
 
     kind: str
@@ -36,6 +37,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     is_private: bool = False
     starts_at_home: bool = False
     manifest: tuple[str, int] | None = None
+    may_expire: bool = False
 
     @property
     def blobs(self) -> list[tuple[str, int]]:

@@ -16,6 +16,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.lang.control import Failure
+from meshwit.model.activity_warnings import LOG_CODE
 from meshwit.model.borrowed_work import BorrowedWork
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.warning_groups import WarningGroups
@@ -86,7 +87,7 @@ class JobIncidents:
                 self.skipped_count += 1
                 if len(self.skipped) < KEPT_MAX:
                     self.skipped.append(failure)
-            case events.Printed(text=text):
+            case events.Printed(text=text) if event.code != LOG_CODE:
                 self.notes_count += 1
                 if len(self.notes) < NOTES_MAX:
                     self.notes.append(msgspec.structs.replace(event, text=text[:NOTE_CHARS_MAX].rstrip()))

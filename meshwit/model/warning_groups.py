@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from meshwit import events
+from meshwit.model.activity_warnings import LOG_CODE
 
 _GROUPS_MAX: Final = 10_000
 
@@ -21,6 +22,8 @@ class WarningGroups:
 
         One message is shown `repeats_max` times, at any location, and one code three times as often.
         """
+        if event.code == LOG_CODE:
+            return ""
         if not event.code or len(self._shown) > _GROUPS_MAX:
             return event.text
         group = event.activity, event.code

@@ -130,12 +130,13 @@ export function job(redraw, shared, id, place) {
     for (const { item, text } of story.lines) logs.set(item, `${logs.get(item) ?? ''}${text}\n`);
     const about = (item) => ({
       ...attempts.get(`${step?.activity} ${item}`),
-      log: logs.get(item),
+      log: story.logs.get(item) ?? logs.get(item),
       again: ENDS.includes(view.state)
         ? act(labels ? 'Render again' : 'Compute again', 'resume', { items: [item] })
         : null,
     });
-    return { ...grid, total, linked, ...(labels ? byFrame(labels, grid.files, about) : { about }) };
+    const unverified = results ? 0 : step?.unverified;
+    return { ...grid, total, linked, unverified, ...(labels ? byFrame(labels, grid.files, about) : { about }) };
   }
 
   function repeat() {

@@ -14,6 +14,8 @@ export class JobStory {
   /** Totals of the `borrowed` events, by lender. */
   lenders = new Map();
   lines = [];
+  /** Blender's latest output for each item. It stays when `lines` overflows. */
+  logs = new Map();
   said = 0;
   line = 0;
   /** What the script waits for, and until when. */
@@ -64,6 +66,7 @@ export class JobStory {
         this.wait = { text: event.text, until: event.at + event.duration_ms / 1000 };
         break;
       case 'output':
+        if (event.code === 'program-log') this.logs.set(event.item, event.text);
         this.say(
           event,
           [event.item === null ? '' : this.names.number(event.item), event.peer && `at ${event.peer}`]

@@ -31,9 +31,12 @@ export function people(redraw) {
   function row(person, isAdmin) {
     const set = (change) => ask('people/set', { name: person.id, ...change }).then(look);
     const name = [person.name, person.me ? h('span.quiet', null, ' you') : null];
-    const devices = person.devices.map((each) => `${each.name}${each.online ? '' : ' (offline)'}`).join(', ');
+    const hasLink = person.links.length > 0;
+    const devices = hasLink
+      ? `link on ${person.links.join(', ')}`
+      : person.devices.map((each) => `${each.name}${each.online ? '' : ' (offline)'}`).join(', ');
     if (!isAdmin) return [person.id, name, person.role, devices, person.weight, person.slots_max || 'none'];
-    const question = `Remove ${person.name} and their devices from the mesh?`;
+    const question = `Remove ${person.name} and their ${hasLink ? 'link' : 'devices'}? Their unfinished jobs are cancelled.`;
     return [
       person.id,
       name,
@@ -41,6 +44,7 @@ export function people(redraw) {
         'select',
         {
           key: person.role,
+          disabled: hasLink,
           'aria-label': `Role of ${person.name}`,
           onchange: saving(person.role, (role) => set({ role }), redraw),
         },

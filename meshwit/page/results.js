@@ -3,7 +3,8 @@
 import { draw, h } from './elements.js';
 import { frameTable } from './frames.js';
 import { note, oddity } from './oddities.js';
-import { fileAddress } from './peer.js';
+import { button } from './parts.js';
+import { ask, fileAddress } from './peer.js';
 import { bytes, count, duration, number } from './texts.js';
 
 const CELLS_MAX = 240;
@@ -19,7 +20,9 @@ const pages = new Map();
 /** All results of a job that has ended. `described` adds what the job knows to the arguments of each `sheet`. */
 export function values({ results, trace }, redraw, described) {
   const texts = results.filter((each) => each.text);
+  const files = results.flatMap((each) => each.files);
   return [
+    files.length > 1 ? h('p.actions', { key: 'download' }, button('Download all', downloadAll, { steers: false })) : null,
     results.filter((each) => each.files.length).map((each) => filesOf(each, redraw, described)),
     texts.length
       ? h(
@@ -46,6 +49,24 @@ export function values({ results, trace }, redraw, described) {
   ];
 }
 
+/** Saves the files of the job on this page as one archive, which the browser streams to disk. */
+async function downloadAll() {
+  const address = await ask(`jobs/${location.hash.split('/')[2]}/download`);
+  h('a', { href: `..${address}`, download: '' }).click();
+}
+
+/** An archive may be a frame with several files. */
+const hasPreview = (file) => /^image\/|^application\/zip$/.test(file.media_type) && !unreadable.has(file.hash);
+
+function previewOf(file, redraw) {
+  const onerror = () => {
+    unreadable.add(file.hash);
+    redraw();
+  };
+  const src = fileAddress(file, file.name, redraw, { preview: true }) || null;
+  return h('img.large', { src, alt: `Preview of ${file.name}`, onerror });
+}
+
 function filesOf(result, redraw, described) {
   const [first] = result.files;
   const key = `result ${result.name}`;
@@ -62,7 +83,9 @@ function single(file, redraw) {
     ? h('video', { src: source || null, controls: true, loop: true, preload: 'metadata' })
     : SHOWN.test(file.media_type)
       ? h('img.large', { src: source || null, alt: file.name })
-      : null;
+      : hasPreview(file)
+        ? previewOf(file, redraw)
+        : null;
   return h('figure', null, shown, h('figcaption', null, saving(file, file.name, redraw)));
 }
 
@@ -75,7 +98,7 @@ const saving = (file, name, redraw) =>
   );
 
 /** A grid of the results of a step or collection, with empty cells for pending ones. `places` are frames. */
-export function sheet({ key, title, total, files, places = null, about = null, linked = null }, redraw) {
+export function sheet({ key, title, total, files, places = null, about = null, linked = null, unverified = 0 }, redraw) {
   const open = (place) => look(place, files, title, about);
   if (files.has(linked?.place)) {
     setTimeout(open, 0, linked.place);
@@ -89,6 +112,7 @@ export function sheet({ key, title, total, files, places = null, about = null, l
   };
   const shown = places?.slice(first, last) ?? Array.from({ length: last - first }, (_, at) => first + at);
   const cells = shown.map((place) => cell(place, files, title, open, redraw));
+  const held = unverified ? `, ${number(unverified)} awaiting verification` : '';
   const download = (place) => (files.has(place) ? saving(files.get(place), files.get(place).name, redraw) : null);
   return h(
     'section',
@@ -97,7 +121,7 @@ export function sheet({ key, title, total, files, places = null, about = null, l
       'div.heading',
       null,
       h('h2', null, title),
-      h('p.quiet', null, `${number(files.size)} of ${count(total, 'result')}`),
+      h('p.quiet', null, `${number(files.size)} of ${count(total, places ? 'frame' : 'result')}${held}`),
     ),
     h(total > ROOMY_CELLS_MAX ? 'ol.sheet.compact' : 'ol.sheet', null, cells),
     places ? frameTable(shown, download, about) : null,
@@ -117,7 +141,7 @@ function cell(place, files, title, open, redraw) {
   const file = files.get(place);
   if (!file) return h('li.missing', { key: place }, h('span', null, place));
   const name = file.name ?? `${place}`;
-  const isShown = file.media_type.startsWith('image/') && !unreadable.has(file.hash);
+  const isShown = hasPreview(file);
   const source = isShown ? fileAddress(file, name, redraw, { preview: true }) : '';
   const odd = oddity(place, files);
   const loaded = (event) => {
@@ -148,7 +172,7 @@ function cell(place, files, title, open, redraw) {
             onerror: failed,
           })
         : h('span.type', null, file.media_type.split('/').pop(), h('br'), bytes(file.size)),
-      h('span', null, odd ? `${odd.split(' ')[0]} ${place}` : place),
+      h('span', null, odd ? `${place} ${odd.split(' ')[0]}` : place),
     ),
   );
 }

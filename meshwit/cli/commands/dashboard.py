@@ -53,7 +53,7 @@ def dashboard(
     may: Annotated[
         str, Option(metavar="WHAT", help="With --share: view; submit, to also run their own jobs; or all.")
     ] = "view",
-    unshare: Annotated[str, Option(metavar="NAME", help="Revoke someone's link.")] = "",
+    unshare: Annotated[str, Option(metavar="NAME", help="Revoke someone's link, and cancel that guest's jobs.")] = "",
     shares: Annotated[bool, Option("--shares", help="List who has a link.")] = False,
     as_json: AsJson = False,
     on: On = "",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
 from typing import Annotated
 
@@ -15,7 +16,8 @@ from meshwit.cli.output.columns import format_table
 from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.model.ids import short
-from meshwit.peer.control.views import PersonChange, PersonDevice, PersonView, RoleName
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.views import JobView, PersonChange, PersonDevice, PersonView, RoleName
 
 app = CommandLine()
 
@@ -44,7 +46,10 @@ def _cells(person: PersonView) -> tuple[str, ...]:
         return shown(device.name) + (f" ({', '.join(notes)})" if notes else "")
 
     name, devices = shown(person.name) + " (you)" * person.me, ", ".join(map(device_text, person.devices))
-    return name, short(person.id), person.role, f"{person.weight:g}", str(person.slots_max or "any"), devices
+    if person.links:
+        devices = f"dashboard link on {', '.join(map(shown, person.links))}"
+    identifier = shown(person.id) if person.links else short(person.id)
+    return name, identifier, person.role, f"{person.weight:g}", str(person.slots_max or "any"), devices
 
 
 app.command("invite")(invite_command.invite)
@@ -67,8 +72,13 @@ def change(
 
 @app.command("remove")
 def remove(name: PersonName, yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
-    """Remove a person and all their devices permanently."""
+    """Remove a person with all their devices or links, and cancel their jobs."""
     with errors_reported(as_json):
         client = reach(home, on).client
-        confirmed(f"remove {shown(name)} and expel all devices of that person?", yes)
+        with contextlib.suppress(PeerError):  # the removal reports an unknown name, and an older peer lacks the route
+            for job in () if yes else client.call("people/jobs", list[JobView], {"name": name}):
+                print(
+                    f"this cancels {shown(job.label)} ({shown(job.id)}), which is {shown(job.state)}", file=sys.stderr
+                )
+        confirmed(f"remove {shown(name)} and expel all devices or revoke all links of that person?", yes)
         print_answer(client.remove_person(name), as_json)

@@ -43,6 +43,7 @@ KINDS: Final = frozenset(
         "credit",
         "exchange",
         "sponsor",
+        "link",
         "due",
         "delivered",
         "drain",

@@ -148,8 +148,11 @@ def file_route(jobs: JobsApi) -> DescribedRoute:
         digits = asked.get("size", "")
         size = int(digits) if digits.isdecimal() and len(digits) < 16 else -1
         is_image = kind.startswith("image/") and "save" not in asked
-        if is_image and "preview" in asked and (small := await jobs.picture(hash, size)):
-            return Response(small, 200, _FILE_HEADERS, _PREVIEW)
+        if (is_image or kind == "application/zip") and "preview" in asked:
+            if small := await jobs.picture(hash, size):
+                return Response(small, 200, _FILE_HEADERS, _PREVIEW)
+            if not is_image:
+                return error_response(409, "the archive has no preview")
         try:
             path = await jobs.file(hash, size)
         except PeerError as reason:

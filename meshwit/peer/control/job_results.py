@@ -58,7 +58,7 @@ def _views_and_trace(outcome: Outcome, _: Codec) -> tuple[list[ResultView], list
     return result_views(outcome), outcome.trace
 
 
-def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultView]:
+def result_views(outcome: Outcome, *, only_files: bool = False, files_max: int = FILES_MAX) -> list[ResultView]:
     """The values of a job that has ended."""
     given = outcome.returned
     returned = {RETURNED: given[0] if len(given) == 1 else given or None}
@@ -69,7 +69,7 @@ def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultVi
     named = {**outcome.variables, **returned, **unfinished}
     if only_files:
         named = {name: value for name, value in named.items() if _begins_with_files(value)}
-    return [_result(name, value) for name, value in named.items() if value is not None]
+    return [_result(name, value, files_max) for name, value in named.items() if value is not None]
 
 
 def _begins_with_files(value: object) -> bool:
@@ -89,8 +89,8 @@ async def job_timeline(jobs: JobsApi, job: str, window: TimelineWindow) -> Timel
     return await jobs.timeline(job, window)
 
 
-def _result(name: str, value: Any) -> ResultView:
-    found = list(islice(places(value), FILES_MAX + 1))
+def _result(name: str, value: Any, files_max: int) -> ResultView:
+    found = list(islice(places(value), files_max + 1))
     if not found:
         return ResultView(name=name, text=short_text(value, TEXT_CHARS_MAX))
     digits = digits_of(found)
@@ -102,6 +102,6 @@ def _result(name: str, value: Any) -> ResultView:
             size=blob.size,
             media_type=blob.media_type,
         )
-        for blob, at in found[:FILES_MAX]
+        for blob, at in found[:files_max]
     ]
     return ResultView(name=name, files=files, count=len(value) if isinstance(value, list | tuple | dict) else 1)

@@ -24,6 +24,7 @@ from meshwit.peer.control import runtime_file
 from meshwit.peer.control.access import Access
 from meshwit.peer.control.api import InviteKind, JobsApi, PeerApi
 from meshwit.peer.control.browser.remembered import RememberedBrowsers
+from meshwit.peer.control.browser.result_archive import archive_routes
 from meshwit.peer.control.dashboard_routes import file_route, page_routes
 from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.guard import Guard, Scope
@@ -149,6 +150,12 @@ class ControlServer:
         self._content: runtime_file.RuntimeFile | None = None
         self._streams: list[EventStream] = []
         self.ends: JobNotifier | None = None
+
+    @property
+    def shared_page(self) -> SharedPage:
+        """Available after `start`."""
+        assert self._shared is not None
+        return self._shared
 
     async def start(self) -> int:
         """Listen on 127.0.0.1, write `control.json`, and return the port."""
@@ -300,6 +307,7 @@ class ControlServer:
                 post_route("plan", TypedJob, plan_job, lambda asked: plan_job(jobs, asked)),
                 post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),
                 file_route(jobs),
+                *archive_routes(jobs, access),
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
                 job_route("surroundings", CallerEnvironment, JobsApi.set_environment, set_environment),
                 job_route("resume", _Resume, resume_job, resume),

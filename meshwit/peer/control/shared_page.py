@@ -8,6 +8,7 @@ import datetime
 import re
 import socket
 import ssl
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -54,6 +55,9 @@ class SharedPage:
     Args:
         folder: the profile folder.
         tickets: the owner's dashboard tickets, also valid here.
+
+    Attributes:
+        on_change: called when links have changed, with the name of the one that was revoked, if any.
     """
 
     def __init__(self, folder: Path, tickets: Access, limits: ControlLimits) -> None:
@@ -64,6 +68,7 @@ class SharedPage:
         self._app: AsgiApp | None = None
         self._server: HttpServer | None = None
         self._turn = asyncio.Lock()
+        self.on_change: Callable[[str], Awaitable[None]] | None = None
         self.exchange = self._access.exchange
 
     async def start(self, app: AsgiApp) -> None:
@@ -96,6 +101,8 @@ class SharedPage:
                 raise PeerError(str(reason)) from None
             except OSError as reason:
                 raise PeerError(f"the page cannot be shared: {reason.strerror or reason}") from None
+        if self.on_change is not None:
+            await self.on_change("")
         host = self._limits.shared_host or own_address()
         address = f"https://{host}:{self._shares.port}{PAGE}#code={key}"
         return SharedLink(address, mark, may, segno.make(address, error="l").svg_data_uri(scale=5) if picture else "")
@@ -104,8 +111,12 @@ class SharedPage:
         """List who may access the dashboard from other devices."""
         return [ShareView(each.name, each.may, len(each.jobs)) for each in self._shares.all]
 
+    def list_guests(self) -> list[PageShare]:
+        """The links whose jobs count as those of a guest."""
+        return [share for share in self._shares.all if share.may == "steer"]
+
     async def unshare(self, name: str) -> None:
-        """Revoke a link, with immediate effect."""
+        """Revoke a link with immediate effect, and cancel the unfinished jobs of its guest."""
         async with self._turn:
             if not self._shares.remove(name):
                 known = ", ".join(each.name for each in self._shares.all) or "nobody"
@@ -113,6 +124,8 @@ class SharedPage:
             await self.close()  # open streams would otherwise continue
             if self._shares.all:
                 await self._listen()
+        if self.on_change is not None:
+            await self.on_change(name)
 
     async def _listen(self) -> None:
         """Listen on the port of the links, or on another one if that is taken. Raises OSError."""

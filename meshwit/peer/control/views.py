@@ -118,6 +118,7 @@ class PersonView(msgspec.Struct, frozen=True, kw_only=True):
         weight: relative size of the person's share.
         slots_max: limit for the person's tasks in the whole mesh; 0 for none.
         me: the person owns this device.
+        links: for a guest without a device, the devices that serve the guest's dashboard links.
     """
 
     id: str = ""
@@ -127,6 +128,7 @@ class PersonView(msgspec.Struct, frozen=True, kw_only=True):
     slots_max: int = 0
     me: bool = False
     devices: list[PersonDevice] = []
+    links: list[str] = []
 
 
 class PersonChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

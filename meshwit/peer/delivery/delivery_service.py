@@ -259,13 +259,15 @@ class DeliveryService:
 
     def _note_term(self, job: str, term: Term) -> None:
         spec = self._replication.stored_jobs.specs.get(job)
-        if spec is not None and spec.delivery is not None:
+        if spec is not None and spec.delivery is not None and not spec.delivery.may_expire:
             due, me = _DueResults(job, spec.origin, spec.submitter, term.epoch), self._engine.me
             if term.leader == me and self._bulletin.replica.read(f"due:{job}", _DueResults).get(me) != due:
                 self._post(f"due:{job}", due)
             self._expect(due, term.leader)
 
     def _is_stored_job_delivered(self, spec: JobSpec) -> bool:
+        if (spec.delivery and spec.delivery.may_expire) or self._engine.mesh.policy.is_expelled(spec.submitter):
+            return True
         term = self._replication.term(spec.id)
         return term is None or self._find_delivered_epoch(spec.id, spec.submitter) >= term.epoch
 

@@ -7,11 +7,22 @@ extra, or for unreadable images.
 from __future__ import annotations
 
 import asyncio
+import tempfile
+import zipfile
 from collections import OrderedDict
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import encode_image, load_image, opened_image
+
+if TYPE_CHECKING:
+    from PIL.Image import Image
+
+    from meshwit.plugins.blender import exr_preview, frame_files
+else:
+    exr_preview = lazy_module("meshwit.plugins.blender.exr_preview")
+    frame_files = lazy_module("meshwit.plugins.blender.frame_files")
 
 SIDE: Final = 320
 QUALITIES: Final = (70, 45, 20)
@@ -40,12 +51,30 @@ class Previews:
             return self._kept[file]
 
 
+def _starts_with(file: Path, magic: bytes) -> bool:
+    with file.open("rb") as content:
+        return content.read(len(magic)) == magic
+
+
+def _load(file: Path) -> Image:
+    if _starts_with(file, b"v/1\x01"):
+        return exr_preview.load_exr(file, SIDE)
+    with opened_image(file) as image:
+        if image.width * image.height > PIXELS_MAX:
+            raise ValueError("the image is too large")
+    return load_image(file, SIDE)
+
+
+def _load_frame(file: Path) -> Image:
+    """The first image of a frame that has several files."""
+    with zipfile.ZipFile(file) as bundle, tempfile.TemporaryDirectory() as folder:
+        first, *_ = frame_files.list_bundle(bundle)
+        return _load(Path(bundle.extract(first.entry, folder)))
+
+
 def _preview(file: Path) -> bytes:
     try:
-        with opened_image(file) as image:
-            if image.width * image.height > PIXELS_MAX:
-                return b""
-        picture = load_image(file, SIDE)
+        picture = _load_frame(file) if _starts_with(file, b"PK") else _load(file)
         picture.thumbnail((SIDE, SIDE))
         for quality in QUALITIES:
             found = encode_image(picture, "WEBP", quality)
@@ -53,5 +82,5 @@ def _preview(file: Path) -> bytes:
                 return found
         picture.thumbnail((SIDE // 2, SIDE // 2))
         return encode_image(picture, "WEBP", QUALITIES[-1])
-    except (ImportError, ValueError, OSError):
+    except (ImportError, ValueError, OSError, zipfile.BadZipFile):
         return b""

@@ -13,6 +13,7 @@ from starlette.routing import BaseRoute, Route
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.model.delivery import DeliveryTerms, JobKind
 from meshwit.model.display_text import one_line
 from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
 from meshwit.model.number_ranges import numbers_in
@@ -22,6 +23,7 @@ from meshwit.peer.control.browser.uploads import BrowserUploads, upload_folder, 
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.json_routes import post_route
 from meshwit.plugins.blender.frame_lists import frame_labels
+from meshwit.plugins.blender.render_work import RenderDetails, Work, refer_to
 from meshwit.plugins.blender.scene_types import ScenePlanValue, SceneSettingsValue
 from meshwit.plugins.blender.types import BLEND_MEDIA_TYPE, check_blend_file
 
@@ -78,11 +80,32 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
         )
     is_video = bool(plan.film) and plan.frames == list(range(plan.frames[0], plan.frames[-1] + 1))
     settings = SceneSettingsValue(percent=asked.percent, needs=plan.needs)
+    work = Work(
+        source=scene.hash,
+        settings=settings,
+        plan=plan if is_video else msgspec.structs.replace(plan, film=""),
+        blend=name,
+        out=".",
+        requires="",
+        again=None,
+        every=1,
+        cut="",
+        devices=1,
+    )
+    details = await asyncio.to_thread(
+        store.put, msgspec.msgpack.encode(RenderDetails(work, plan.frames, [refer_to(scene)]))
+    )
     submission = Submission(
-        text=_SCRIPT % (_BAKE * bool(plan.unbaked), _VIDEO * is_video), filename=name, job="Render", roots=(),
-        arguments=[scene, plan.frames, settings, frame_labels(plan, plan.frames)], guest=asked.guest, keep_s=KEEP_S,
+        text=_SCRIPT % (_BAKE * bool(plan.unbaked), _VIDEO * is_video),
+        filename=name,
+        job="Render",
+        roots=(),
+        arguments=[scene, plan.frames, settings, frame_labels(plan, plan.frames)],
+        guest=asked.guest,
+        keep_s=KEEP_S,
         queue=msgspec.structs.replace(asked.queue, title=asked.queue.title or name),
-    )  # fmt: skip
+        delivery=DeliveryTerms(JobKind.RENDER, details=(details.hash, details.size), may_expire=True),
+    )
     run = await jobs.submit(submission, lambda _: None)
     run.detach()
     await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)

@@ -17,7 +17,7 @@ from meshwit.lang.argument_texts import FRAME_LABELS
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
-from meshwit.model.activity_warnings import WARNINGS_MAX
+from meshwit.model.activity_warnings import LOG_CODE, WARNINGS_MAX
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.outcome import JobState, TaskFault
@@ -147,6 +147,8 @@ class Leader(abc.ABC):
             return []
         for item, warnings in report.warnings.items():
             for each in warnings[:WARNINGS_MAX]:
+                if each.code == LOG_CODE:
+                    self.items.printed(step, item, f"{each}\n")
                 self._notify(
                     events.Printed(
                         at=self.elapsed(now), activity=step.activity, item=None if step.single else item,

@@ -8,11 +8,13 @@ from collections.abc import Callable, Collection, Mapping
 from hashlib import sha256
 
 from meshwit.model.ids import PeerId, short
+from meshwit.model.job_options import JobTicket
 from meshwit.model.records import Record
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PersonChange, PersonDevice, PersonView, RoleName
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.people.guest_links import GuestLink, GuestLinks
 from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord, MeshPolicy
 from meshwit.peer.policy.job_policy import Person
 from meshwit.peer.policy.roles import MeshRole, Right
@@ -45,6 +47,7 @@ class PeopleService:
         self._policy = policy
         self._listed = listed
         self._online = online
+        self.links = GuestLinks(bulletin.replica, policy)
         for device, chain in {**listed(), self._me: keeper.membership.chain}.items():
             policy.meet(device, chain)
         keeper.may_expel = self._may_expel
@@ -96,7 +99,32 @@ class PeopleService:
                         devices=sorted(shown, key=lambda each: each.name),
                     )
                 )  # fmt: skip
-        return sorted(views, key=lambda each: (not each.me, each.name.casefold()))
+        return sorted([*views, *self._describe_guests()], key=lambda each: (not each.me, each.name.casefold()))
+
+    def _describe_guests(self) -> list[PersonView]:
+        views: dict[str, PersonView] = {}
+        for link in self.links.list_valid():
+            guest, share = self._policy.guest_named(link.guest), self._share_of(link)
+            view = PersonView(
+                id=guest.id, name=guest.name, role=str(MeshRole.GUEST), weight=share.weight, slots_max=share.slots_max
+            )
+            views.setdefault(guest.id, view).links.append(self._policy.name_of(link.host))
+        return list(views.values())
+
+    def _share_of(self, link: GuestLink) -> Person:
+        return self._policy.owner_of(JobTicket(link.host, guest=link.guest))
+
+    def find_links(self, name: str) -> list[GuestLink]:
+        """The links of the guest with this id or name; none if it names someone else."""
+        wanted, persons = name.strip().casefold(), self._persons()
+        guest = wanted.removeprefix("guest:").strip()
+        links = [link for link in self.links.list_valid() if link.guest.strip().casefold() == guest]
+        if not links or any(wanted in (person.id, short(person.id)) for person in persons):
+            return []
+        for person, devices in persons.items():
+            if wanted in map(str.casefold, (person.name, *map(self._policy.name_of, devices))):
+                raise PeerError(f"2 people are named {name}", f"use an id: {short(person.id)}, guest:{guest}")
+        return links
 
     async def change(self, asked: PersonChange) -> str:
         """Set a person's role, weight or slot limit on all peers; returns a message."""
@@ -109,10 +137,14 @@ class PeopleService:
         if asked.slots_max is not None and not 0 <= asked.slots_max <= SLOTS_MAX:
             raise PeerError(f"a slot limit is between 1 and {SLOTS_MAX}, or 0 for none, not {asked.slots_max}")
         subjects: Collection[str]
-        if asked.name.startswith("guest:"):
+        if (links := self.find_links(asked.name)) or asked.name.startswith("guest:"):
             if role is not None:
                 raise PeerError("a guest without a device has no other role", "invite one: meshwit people invite")
-            person = self._policy.guest_named(asked.name.removeprefix("guest:"))
+            person = self._policy.guest_named(links[0].guest if links else asked.name.removeprefix("guest:"))
+            if links and all(self._share_of(link).id != person.id for link in links):
+                host = self._share_of(links[0])
+                hint = f"change that one instead: meshwit people set {short(host.id)}"
+                raise PeerError(f"{person.name} uses the share of {host.name}, who made the link", hint)
             subjects = [person.id]
         else:
             person, subjects = self.find(asked.name)
@@ -136,12 +168,17 @@ class PeopleService:
         change = RoleChange(tuple(sorted(subjects)), role, weight, slots_max, expulsions)
         await self._bulletin.publish(*self._policy.table.propose(change, membership.chain, self._members()))
 
-    async def remove(self, name: str) -> str:
-        """Expel all devices of a person; returns a message."""
+    def find_removable(self, name: str) -> tuple[Person, list[PeerId]]:
+        """As `find`, if this device may remove that person."""
         self.require(Right.MANAGE)
         person, devices = self.find(name)
         if self._me in devices:
             raise PeerError("you cannot remove yourself", "run `meshwit leave` on each of your devices")
+        return person, devices
+
+    async def remove(self, name: str) -> str:
+        """Expel all devices of a person; returns a message."""
+        person, devices = self.find_removable(name)
         names = ", ".join(sorted(map(self._policy.name_of, devices)))
         await self.expel(devices)
         return f"{person.name} is removed, with {names}"

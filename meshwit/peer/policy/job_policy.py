@@ -25,7 +25,7 @@ class Person(NamedTuple):
 
 class JobPolicy:
     """The rules for jobs. On its own, it treats every device as a separate, trusted person; a mesh overrides the
-    first four methods with what it knows."""
+    first five methods with what it knows."""
 
     def role_of(self, device: PeerId) -> MeshRole | None:
         """A device's role; None if its certificates are unknown here."""
@@ -42,6 +42,10 @@ class JobPolicy:
     def current(self, job: str, ticket: JobTicket) -> JobTicket:
         """A ticket with the changes made since submission."""
         return ticket
+
+    def is_expelled(self, device: PeerId) -> bool:
+        """True if a device was removed from the mesh."""
+        return False
 
     def may(self, device: PeerId, right: Right) -> bool:
         """True if a device is known to have a right."""

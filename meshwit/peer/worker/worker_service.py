@@ -235,7 +235,8 @@ class WorkerService:
         return bool(hosted and view and view.has_copies and self._uses_view(leader, hosted.opened))
 
     def _refusal(self, leader: PeerId, opened: OpenStep) -> str:
-        return self._policy.run_refusal(self._policy.ticket_from(leader, opened.job, opened.ticket))
+        reason = self._policy.run_refusal(self._policy.ticket_from(leader, opened.job, opened.ticket))
+        return reason and f"refuses the job, because {reason}"
 
     def took_over(self, job: str, term: Term) -> None:
         """Hand a job over to the leader of a new term."""

@@ -7,7 +7,7 @@ import tempfile
 import zipfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.plugins.blender.scene_types import SceneFileValue
@@ -15,6 +15,28 @@ from meshwit.plugins.blender.scene_types import SceneFileValue
 ARCHIVE: Final = "application/zip"
 _LIST: Final = "files"
 """Member with folder, name and media type of each file; the files are named by their positions."""
+
+
+class BundledFile(NamedTuple):
+    """A `SceneFileValue` inside a bundle."""
+
+    folder: str
+    name: str
+    media_type: str
+    entry: zipfile.ZipInfo
+
+
+def list_bundle(archive: zipfile.ZipFile) -> list[BundledFile]:
+    """The files of a frame. Raises ValueError and BadZipFile."""
+    if any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
+        raise zipfile.BadZipFile("it is compressed, so it may have any size")
+    try:
+        return [
+            BundledFile(str(folder), str(name), str(media_type), archive.getinfo(str(number)))
+            for number, (folder, name, media_type) in enumerate(json.loads(archive.read(_LIST)))
+        ]
+    except (KeyError, TypeError) as reason:
+        raise zipfile.BadZipFile(reason) from None
 
 
 def bundle_files(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = False) -> Blob:
@@ -37,12 +59,9 @@ def unbundle_files(one: Blob, folder: str, name: str, blobs: BlobSource) -> list
         return [SceneFileValue(folder, name, one)]
     try:
         with zipfile.ZipFile(one.path) as archive:
-            if any(each.compress_type != zipfile.ZIP_STORED for each in archive.infolist()):
-                raise zipfile.BadZipFile("it is compressed, so it may have any size")
-            listed = json.loads(archive.read(_LIST))
             return [
-                SceneFileValue(str(there), str(own), blobs.put(archive.read(str(number)), str(kind)))
-                for number, (there, own, kind) in enumerate(listed)
+                SceneFileValue(file.folder, file.name, blobs.put(archive.read(file.entry), file.media_type))
+                for file in list_bundle(archive)
             ]
-    except (zipfile.BadZipFile, KeyError, TypeError) as reason:
+    except zipfile.BadZipFile as reason:
         raise ValueError(f"the files of the frame cannot be read: {reason}") from None

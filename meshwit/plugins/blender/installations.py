@@ -51,6 +51,7 @@ _SURVEY: Final = "blender-1"
 SURVEYED_VARIABLE: Final = "MESHWIT_BLENDER_SURVEYED"
 """The installations as JSON. A sandbox has no cache, and would otherwise survey them for every step."""
 _SURVEY_S: Final = 120.0
+_OUTPUT_BYTES_MAX: Final = 4 << 20
 _LOOKING: Final = threading.Lock()
 _DRIVER_FILES: Final = ("/etc/ld.so.cache", "/dev/dri")
 """These change on Linux when a graphics driver is installed or loaded."""
@@ -202,6 +203,10 @@ class _OpenBlender:
             self.close()
             raise RuntimeError(f"{expected.name} was replaced by {version}: restart the peer or the command")
 
+    def read_output(self) -> str:
+        """What Blender has printed for the latest request."""
+        return self._program.read_output(_OUTPUT_BYTES_MAX).decode(errors="replace") if self._program else ""
+
     def close(self) -> None:
         """Stop Blender."""
         if self._program is not None:
@@ -210,6 +215,7 @@ class _OpenBlender:
 
 
 _OPEN: Final = _OpenBlender()
+read_blender_output: Final = _OPEN.read_output
 close_blender: Final = _OPEN.close
 """Stops this process's Blender; the next request starts a new one."""
 atexit.register(close_blender)

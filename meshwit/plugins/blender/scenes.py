@@ -16,9 +16,9 @@ import msgspec
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import SUFFIXES
 from meshwit.lazy import lazy_module
-from meshwit.model.activity_warnings import warn
+from meshwit.model.activity_warnings import LOG_CODE, warn
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Int, IntCollection, String
-from meshwit.plugins.blender.installations import INSTALL, call_blender, commands
+from meshwit.plugins.blender.installations import INSTALL, call_blender, commands, read_blender_output
 from meshwit.plugins.blender.scene_types import (
     SCENE_TYPES,
     SceneFileCollection,
@@ -39,10 +39,11 @@ from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_access.paths import existing_file
 
 if TYPE_CHECKING:
-    from meshwit.plugins.blender import frame_files, scene_archive, stored_scenes
+    from meshwit.plugins.blender import frame_files, frame_log, scene_archive, stored_scenes
 else:
     stored_scenes = lazy_module("meshwit.plugins.blender.stored_scenes")
     scene_archive = lazy_module("meshwit.plugins.blender.scene_archive")
+    frame_log = lazy_module("meshwit.plugins.blender.frame_log")
     frame_files = lazy_module("meshwit.plugins.blender.frame_files")
 
 _SETTINGS = SceneSettingsValue()
@@ -126,7 +127,9 @@ class Scenes(Controller):
         files: BlobCollection | None = None,
     ) -> Blob:
         """The output of `Render.SceneFrame` as one file: the image, or an archive if there are several."""
-        return frame_files.bundle_files(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
+        made = self.SceneFrame(context, scene, frame, settings, files)
+        _log_output()
+        return frame_files.bundle_files(made, context.blobs)
 
     @activity(requires="blender", cores=ALL_CORES)
     def ScenePart(
@@ -188,9 +191,9 @@ class Scenes(Controller):
         missing = [number for number, each in enumerate(parts) if each is None]
         if missing:
             raise ValueError(f"part {missing[0]} of the frame could not be made")
-        return frame_files.bundle_files(
-            self.SceneOfParts(context, scene, frame, parts, settings, files, samples), context.blobs, named=True
-        )
+        made = self.SceneOfParts(context, scene, frame, parts, settings, files, samples)
+        _log_output()
+        return frame_files.bundle_files(made, context.blobs, named=True)
 
     @activity(requires="blender")
     def Film(
@@ -245,6 +248,11 @@ class Scenes(Controller):
         if blender and not re.fullmatch(r"\d+\.\d+", blender):
             raise ValueError(f'blender must be a version such as "4.2", got "{blender}"')
         return SceneSettingsValue(scene, camera, percent, samples, blender, scripts=scripts)
+
+
+def _log_output() -> None:
+    if text := frame_log.condense_log(read_blender_output()):
+        warn(LOG_CODE, text)
 
 
 def _files(

@@ -13,13 +13,16 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
+from meshwit.files.live_output import announcing
 from meshwit.system import SYSTEM
 
 MARK: Final = b"\x1e"
@@ -45,14 +48,16 @@ class OpenProgram:
 
     def __init__(self, command: Sequence[str], name: str, environment: Mapping[str, str] | None = None) -> None:
         self.name = name
-        self._printed = tempfile.TemporaryFile()  # noqa: SIM115 - lives as long as the program
+        self._folder = Path(tempfile.mkdtemp(prefix="meshwit-output-"))
+        (self._folder / "stderr").touch()
+        self._printed = (self._folder / "stdout").open("w+b", buffering=0)
         SYSTEM.set_append(self._printed.fileno())
         try:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._printed, env=environment
             )
         except OSError as reason:
-            self._printed.close()
+            self._remove_output()
             raise ProgramEndedError(f"{name} failed to start: {command[0]}: {reason.strerror or reason}") from None
 
     def ask(self, question: object, timeout_s: float | None = None) -> Any:
@@ -64,7 +69,8 @@ class OpenProgram:
         if alarm is not None:
             alarm.start()
         try:
-            return self._answer(question)
+            with announcing(self._folder, None):
+                return self._answer(question)
         finally:
             if alarm is not None:
                 alarm.cancel()
@@ -80,7 +86,16 @@ class OpenProgram:
             self._process.kill()
             self._process.wait()
         self._process.stdout.close()
+        self._remove_output()
+
+    def read_output(self, bytes_max: int) -> bytes:
+        """The end of what the program has written to stderr since the latest request began."""
+        self._printed.seek(max(0, self._printed.seek(0, os.SEEK_END) - bytes_max))
+        return self._printed.read().replace(b"\0", b"")
+
+    def _remove_output(self) -> None:
         self._printed.close()
+        shutil.rmtree(self._folder, ignore_errors=True)
 
     def _answer(self, question: object) -> Any:
         assert self._process.stdin is not None and self._process.stdout is not None
@@ -93,8 +108,7 @@ class OpenProgram:
                     return json.loads(line[1:])
                 chatter = (chatter + line)[-_STDERR_BYTES:]
         code = self._process.wait()
-        self._printed.seek(max(0, self._printed.seek(0, os.SEEK_END) - _STDERR_BYTES))
-        said = (chatter + self._printed.read()).replace(b"\0", b"").decode("utf-8", "replace").strip()
+        said = (chatter + self.read_output(_STDERR_BYTES)).replace(b"\0", b"").decode("utf-8", "replace").strip()
         raise ProgramEndedError(f"{self.name} ended {describe_exit_code(code)}" + (f": {said}" if said else ""))
 
 

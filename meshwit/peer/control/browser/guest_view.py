@@ -12,7 +12,7 @@ from meshwit.peer.control.guard import Message, Send
 
 _ALLOWED: Final = re.compile(
     r"/v1/(?:mesh|peers|jobs|find|queue|tickets|check|plan|start|render|openapi\.json|(?:files|uploads)/[^/]+"
-    r"|jobs/([^/]+)/(?:events|script|results|timeline|items|item-output|steer-item|pause|resume|cancel|edit))"
+    r"|jobs/([^/]+)/(?:events|script|results|download|timeline|items|item-output|steer-item|pause|resume|cancel|edit))"
 )
 _ABOUT_OTHERS: Final = re.compile(rb'(?m)^data: ?\{"event": ?"(?:queued|earlier-run)".*\n')
 

@@ -13,6 +13,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.events import EPOCH_BITS
+from meshwit.model.activity_warnings import LOG_CODE
 from meshwit.peer.protocol.event_encoding import fitted, shortened, text_chars
 
 EVENTS_MAX: Final = 10_000
@@ -20,6 +21,8 @@ TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
 """For what tasks printed and the script traced; the oldest events go first."""
 PRESERVED_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
+LOG_BYTES_MAX: Final = 512 * 1024
+"""The same for the logs of programs, which must not displace failures: about 1,500 frames of a render."""
 PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade, events.JobWaiting)
 """Events that are irrelevant once the job has finished."""
 
@@ -82,9 +85,13 @@ class EventLog:
 
     def _preserved(self) -> list[tuple[events.JobEvent, bytes]]:
         found: list[tuple[events.JobEvent, bytes]] = []
-        room = PRESERVED_BYTES_MAX
+        room, log_room = PRESERVED_BYTES_MAX, LOG_BYTES_MAX
         for event in reversed(self._kept.values()):
-            if not isinstance(event, PASSING):
+            if isinstance(event, events.Printed) and event.code == LOG_CODE:
+                if log_room > 0:
+                    found.append(fitted(event, PRESERVED_BYTES_MAX))
+                    log_room -= len(found[-1][1])
+            elif not isinstance(event, PASSING):
                 event, encoded = fitted(event, room // 2)
                 room -= len(encoded)
                 if room < 0:
