@@ -46,7 +46,7 @@ def blender_program():
 
 
 @contextlib.contextmanager
-def studio(count, folder, rendering=2):
+def studio(count, folder, rendering=2, variables=()):
     """Frame N waits while `folder / "holdN"` exists, and `crashN` makes it fail once."""
     require_netlab()
     wrapper = folder / "blender"
@@ -58,6 +58,7 @@ def studio(count, folder, rendering=2):
         for device in made[:rendering]:
             shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
             device.blender = str(wrapper)
+            device.variables.update(variables)
 
     with own_devices(count, folder, prepare=prepare) as made:
         yield made

@@ -40,6 +40,7 @@ def test_a_cancelled_render_is_fetched_and_resumed_on_a_device_that_does_not_sto
         job = started.stdout.strip()
         assert "may be switched off" in started.stderr
         until(lambda: len(pixels(out)) == 3 and len(mesh[0].job(job)["standbys"]) == 2, "three frames arrive", mesh)
+        standby = next(each for each in mesh if each.name in mesh[0].job(job)["standbys"])
         other = Shell(tmp_path, next(each for each in mesh[1:] if each.name not in mesh[0].job(job)["standbys"]))
         laptop(f"meshwit cancel {job}")
     other(f"meshwit result {job} --out part", 130)
@@ -49,7 +50,7 @@ def test_a_cancelled_render_is_fetched_and_resumed_on_a_device_that_does_not_sto
     other(f"meshwit resume {job}")
     until(lambda: pixels(out) == expected, "the rest arrives", mesh)
     (out / "shot_103.png").write_bytes(b"damaged")
-    other(f"meshwit resume {job} --items 1")
+    Shell(tmp_path, standby)(f"meshwit resume {job} --items 1")
     until(lambda: (out / "shot_103.png").read_bytes() != b"damaged", "it is replaced", mesh)
     answer = json.loads(other(f"meshwit result {job} --out all --json").stdout)
     assert pixels(out) == pixels(tmp_path / "all") == expected

@@ -16,8 +16,9 @@ import msgspec
 
 from meshwit.codec import Buffer, CodecError
 from meshwit.lang import program as ir
-from meshwit.lang.check.job_analysis import names_used
+from meshwit.lang.check.job_analysis import names_used, nodes_of
 from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.retracing import Retracer
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -147,7 +148,10 @@ def _outdated(
 def has_files(program: ir.Program, job: str) -> bool:
     """True if a job may use files of the device where it was submitted."""
     used = names_used(program, job)
-    return any(each.local and each.name in used for each in program.offer.activities.values())
+    if not any(each.local and each.name in used for each in program.offer.activities.values()):
+        return False
+    # Those names include types, and `Blob` is also the name of a local activity.
+    return any(isinstance(node, Activity) and node.local for node in nodes_of(program, job))
 
 
 def _files(folder: str, spec: JobSpec, ended_at: float) -> JobFiles:
