@@ -15,6 +15,14 @@ _PARTS_MAX: Final = 6
 _DEPTH_MAX: Final = 2
 
 
+def shown_part(item: object) -> object:
+    """The text that an encoded run or call starts with; any other item itself."""
+    match item:
+        case [str(text), bytes() | memoryview(), *_]:
+            return text
+    return item
+
+
 def describe_input(value: object) -> str:
     """An item of a script's step."""
     return one_line(value if type(value) is str else _describe(value, 0), INPUT_CHARS_MAX)

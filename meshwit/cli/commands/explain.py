@@ -13,6 +13,7 @@ from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.protocol.items import first_number
 from meshwit.workspace import attempt_log
 
 app = CommandLine()
@@ -35,8 +36,11 @@ def explain(
     with errors_reported(as_json):
         try:
             with peer_for_jobs(home, on) as client:
-                meant = find_job(job, client).id
-                lines = client.explain(meant, item)
+                view = find_job(job, client)
+                meant, first = view.id, first_number(view.kind, is_attached=view.program)
+                lines = client.explain(meant, item and item - first)
+                if item and first:
+                    lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
         except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
             if not (meant := attempt_log.find_logged_job(job)):
                 raise

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Annotated
 
+from msgspec.structs import replace
+
 from meshwit import events
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.job_names import JobName, find_job
@@ -18,8 +20,9 @@ from meshwit.lang.control import Failure
 from meshwit.model.borrowed_work import borrowed_lines
 from meshwit.model.incidents import earlier_run_text
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.views import RUNS
+from meshwit.peer.control.views import RUNS, JobView
 from meshwit.peer.protocol.event_encoding import json_printable
+from meshwit.peer.protocol.items import first_number, item_noun
 
 IDLE_S = 0.5
 """Without `--follow`, stop after this long with no events."""
@@ -54,11 +57,24 @@ def logs(
             if isinstance(event, events.LeaderChanged) and event.clock:
                 began = event.clock - event.at
             at = time.strftime("%H:%M:%S", time.localtime(began + event.at))
-            for line in lines(event):
+            for line in lines(_as_shown(event, meant)):
                 print(at, line, flush=True)
         if follow and not is_over and _is_unfinished(client, meant.id):
             hint = f"it may continue elsewhere: meshwit logs {meant.id} --follow"
             raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)
+
+
+def _as_shown(event: events.JobEvent, job: JobView) -> events.JobEvent:
+    """An event with the numbers of `meshwit items`, and without the activities of a generated script."""
+    first = first_number(job.kind, is_attached=job.program)
+    match event:
+        case events.Printed(item=int(item)):
+            return replace(event, item=item + first)
+        case events.ItemFailed(failure=failure) | events.JobFailed(failure=failure) if failure.item is not None:
+            return replace(event, failure=replace(failure, item=failure.item + first))
+        case events.StepStarted() | events.PeersLeftOut() if job.kind not in ("", "script"):
+            return replace(event, activity=f"the {item_noun(job.kind)}s")
+    return event
 
 
 def _is_unfinished(client: ControlClient, job: str) -> bool:

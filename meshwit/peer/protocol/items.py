@@ -110,3 +110,8 @@ class ItemRecord(msgspec.Struct, frozen=True, array_like=True):
 def item_noun(kind: str) -> str:
     """What the items of a kind of job are called."""
     return {"render": "frame", "each": "run", "map": "call"}.get(kind, "item")
+
+
+def first_number(kind: str, *, is_attached: bool) -> int:
+    """What people call the item 0 of a job's events. Those of an attached `each` already have the runs' numbers."""
+    return int(kind == "each" and not is_attached)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
-from meshwit.model.input_text import describe_call, describe_input
+from meshwit.model.input_text import describe_call, describe_input, shown_part
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.items import ItemAction, ItemView
 from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
@@ -157,10 +157,7 @@ class StepItems:
             return describe_input(self._frames[index][1].rpartition("/")[2])
         if self.step.single:
             return describe_call(self.step.activity, self.step.captured)
-        match item := self.step.items[index]:
-            case [str(text), bytes() | memoryview()]:  # an encoded run or call
-                return describe_input(text)
-        return describe_input(item)
+        return describe_input(shown_part(self.step.items[index]))
 
 
 def with_error(view: ItemView, error: str) -> ItemView:
