@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import os
 import re
-import reprlib
 import sys
 import tempfile
 import uuid
@@ -33,7 +32,7 @@ from meshwit.environments.inventory import inventory_of
 from meshwit.lang.runtime.commands import StepCommand
 from meshwit.lang.runtime.retracing import Retracer
 from meshwit.model.delivery import DeliveryTerms, JobKind
-from meshwit.model.display_text import one_line
+from meshwit.model.input_text import describe_call
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.delivery.stored_callers import ReusedResults
@@ -61,7 +60,7 @@ _ARGUMENTS: Final = re.compile(rb"argv|parse_\w*args")
 _JOB: Final = "Calls"
 _SCRIPT: Final = f"""Job:{_JOB}(Array:calls) {{
     ProcessingOptions:options = ProcessingOptions(
-        OnError: "Skip", Requires: "{ANSWERS_CALLS} and ({SAME_PYTHON} or {BUILDS_ENVIRONMENTS})");
+        OnError: "Skip", Requires: "(home or {ANSWERS_CALLS}) and ({SAME_PYTHON} or {BUILDS_ENVIRONMENTS})");
     Grid.ForEach(call in calls, options) => Python.CallStored(call);
 }}
 """
@@ -93,7 +92,7 @@ class MapSubmission:
             if len(self.calls) >= CALLS_MAX:
                 raise ValueError(f"a stored map takes at most {CALLS_MAX:,} items: pass them in batches")
             try:
-                self._add_call(arguments)
+                self._add_call(describe_call(function, arguments), arguments)
             except Exception as reason:
                 raise annotate_pickling_error(reason, function, arguments, {}) from None
         self._python = describe_caller(own_module_names(), None, sends_bytecode=True)
@@ -104,13 +103,13 @@ class MapSubmission:
         self.installed = [package.info.name for package in packages]
         self.installed += [package.pin.digest for package in packages if package.read("direct_url.json")]
 
-    def _add_call(self, arguments: tuple[Any, ...]) -> None:
+    def _add_call(self, label: str, arguments: tuple[Any, ...]) -> None:
         limit = INLINE_BYTES_MAX if self._inline_bytes < INLINE_TOTAL_BYTES_MAX else _SHORT_BYTES
         head, buffers = pack_call(PackedFunction(), arguments, {})
         head, buffers = with_short_head(head, buffers, limit)
         parts = [self._store.put(buffer) if buffer.nbytes > limit else bytes(buffer) for buffer in buffers]
         self._inline_bytes += len(head) + sum(len(part) for part in parts if isinstance(part, bytes))
-        self._items.append((one_line(", ".join(map(_label, arguments)), 80), head, parts, self._code))
+        self._items.append((label, head, parts, self._code))
         self.calls.append(fingerprint_value(arguments))
 
     def _describe_program(self) -> list[object]:
@@ -178,9 +177,3 @@ class MapSubmission:
 
 def _module_name(file: str) -> str:
     return re.sub(r"(/__init__)?\.[^/]*$", "", file).replace("/", ".")
-
-
-def _label(argument: object) -> str:
-    is_plain = type(argument).__module__.partition(".")[0] in ("builtins", "pathlib", "datetime")
-    text = reprlib.repr(argument) if is_plain or getattr(argument, "shape", None) == () else type(argument).__name__
-    return text.encode(errors="replace").decode()

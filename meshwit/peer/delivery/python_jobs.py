@@ -58,7 +58,7 @@ class PythonJobs:
             raise PeerError("that device has another owner")
         if survey.python != THIS_PYTHON:
             return [pin.name for pin in survey.pins]
-        return await asyncio.to_thread(lambda: _sent_packages.list_lacking(survey.pins))
+        return list(await asyncio.to_thread(_sent_packages.list_lacking, survey.pins))
 
     def _restore_caller(self, running: RunningJob, spec: JobSpec) -> None:
         """Without the caller's context, each call fails with that reason."""

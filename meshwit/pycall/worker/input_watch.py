@@ -48,7 +48,7 @@ class InputWatch:
 
     def __init__(self, stores: Sequence[Path], scratch: Path) -> None:
         own = *stores, scratch, os.path.dirname(os.__file__), *package_folders(), *meshwit.__path__
-        self._ignored = tuple(os.path.join(folder, "") for folder in own)
+        self._ignored = tuple(os.path.join(str(folder), "") for folder in own)
         self._modules = str(scratch / MODULES)
         self._folder = ""
         self._process, self._links = uuid.uuid4().hex[:16], 0
