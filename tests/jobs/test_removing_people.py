@@ -1,11 +1,12 @@
 """People leave together with their jobs, and the guest of a dashboard link is one of them."""
 
 import asyncio
+from functools import partial
 
 import pytest
 
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.peer.control import runtime_file
+from meshwit.peer.control import runtime_file, server
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PersonChange
 from tests.peer.people.conftest import in_lab
@@ -42,7 +43,9 @@ def test_the_running_job_of_a_removed_person_is_cancelled(in_lab, how):
     in_lab(test)
 
 
-def test_the_guest_of_a_link_is_listed_limited_and_removed_on_another_device(in_lab):
+def test_the_guest_of_a_link_is_listed_limited_and_removed_on_another_device(in_lab, monkeypatch):
+    monkeypatch.setattr(server, "ControlLimits", partial(server.ControlLimits, shared_host="127.0.0.1"))
+
     async def test(lab):
         den, lap, pad = await studio(lab, lap="admin", pad="member")
         for name, may in (("Client", "steer"), ("Agency", "steer"), ("Late", "steer"), ("Phone", "look")):
