@@ -161,6 +161,8 @@ def wait_for_leader(client: ControlClient, view: JobView) -> JobView:
 
 
 def _goes_on_soon(client: ControlClient, view: JobView) -> bool:
+    if view.program:
+        return False
     if view.state == "held" and not view.to_decide:
         return any(each.state == "alive" and each.name == view.submitter for each in client.peers())
     here = [each.state == "alive" for each in client.peers()] if view.state == "interrupted" else []
@@ -172,7 +174,7 @@ def no_leader_error(view: JobView) -> CommandError:
     if view.state == "held":
         hint = decide_hint(view) if view.to_decide else until_back(view)
         return CommandError(f"{view.label} is held: {question(view)}", hint, ExitCode.FAILED)
-    hint = f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
+    hint = view.note if view.program else f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
     return CommandError(f"{view.label} is interrupted: it has no leader", hint, ExitCode.FAILED)
 
 

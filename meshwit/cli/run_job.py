@@ -48,6 +48,8 @@ else:  # the bulk of the imports; not needed when the running peer checks and le
     local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
     parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.client.jobs.compiling")
 
+_stream_needs = lazy_module("meshwit.peer.protocol.stream_needs")
+
 
 class LazyResultTypes(Mapping[str, ScriptType]):
     """Result types by name, omitting those that do not affect display, to avoid loading controllers."""
@@ -143,6 +145,11 @@ def submit_detached(program: Program, job: CheckedJob, options: RunOptions) -> s
 def _request(program: Program, job: CheckedJob, options: RunOptions) -> JobRequest:
     """The job with its parameters from the command line and the file. Raises CommandError."""
     types = program.offer.types
+    try:
+        _stream_needs.parse_needs(options.queue)
+        _stream_needs.parse_timeout(options.queue)
+    except ValueError as reason:
+        raise CommandError(str(reason)) from None
     params: dict[str, object] = {}
     if options.params is not None:
         params |= read_parameters_file(options.params, job.parameters, types)
@@ -180,7 +187,7 @@ def _start(stack: ExitStack, request: JobRequest, options: RunOptions, watching:
         stack.enter_context(session)
     except OSError as reason:
         raise CommandError(f"cannot work on this device: {reason}", code=ExitCode.FAILED) from None
-    return session.start(program, job.name, params=request.params, on_event=watching)
+    return session.start(program, job.name, params=request.params, on_event=watching, options=options.queue)
 
 
 def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str]:

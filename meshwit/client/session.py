@@ -33,6 +33,7 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.program import Program
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lazy import lazy_module
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.outcome import Outcome
 from meshwit.peer.engine import JobEngine, PeerSettings
@@ -196,6 +197,7 @@ class Session:
         on_event: Callable[[JobEvent], None] | None = None,
         *,
         roots: tuple[Path, ...] | None = None,
+        options: JobOptions = NO_OPTIONS,
     ) -> JobHandle:
         """Start a job.
 
@@ -206,6 +208,7 @@ class Session:
             params: parameter values by name.
             on_event: called from another thread with every event; must not block.
             roots: folders for this job, in place of those of the session.
+            options: its requirements, resources, timeout and retries.
 
         Raises:
             ParameterError: a parameter is missing, unknown or wrong, or there is no such job.
@@ -221,7 +224,7 @@ class Session:
             try:
                 if self._stop is None or self._stop.is_set():
                     raise RuntimeError("the session is closed")
-                running = peer.start(program, checked.name, arguments, on_event, roots=roots)
+                running = peer.start(program, checked.name, arguments, on_event, roots=roots, queue=options)
                 made = JobHandle(self, running)
                 handle.set_result(made)
             except BaseException as reason:

@@ -51,14 +51,14 @@ from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
-from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
+from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings, with_job_needs
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.peer_routes import PeerRoutes
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.route import RouteLink
 from meshwit.peer.protocol.software import ControllerVersion
-from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
@@ -325,7 +325,9 @@ class JobEngine:
                 roots=roots, time_limit_s=time_limit_s, memory_max_bytes=memory_max_bytes, safety=safety,
                 queue=queue, guest=guest,
             )  # fmt: skip
-        defaults = self._defaults(time_limit_s, memory_max_bytes)
+        defaults = with_job_needs(
+            self._defaults(parse_timeout(queue) or time_limit_s, memory_max_bytes), parse_needs(queue)
+        )
         return self.leader_service.start(program, job, arguments, on_event, roots=roots, defaults=defaults)
 
     def _defaults(self, time_limit_s: float | None, memory_max_bytes: int | None) -> StepSettings:

@@ -76,7 +76,7 @@ def one_item_retried(mesh, kind, shell):
         sorted(name for name in kind.outputs if name.startswith(("in/", "frames/")))[:1] if kind.has_files else ()
     ):
         (shell.folder / name).write_bytes(b"damaged")
-    shell(f"meshwit resume {job} --items 0 --again")
+    shell(f"meshwit resume {job} --items {int(type(kind) is Each)} --again")
     return job
 
 

@@ -6,24 +6,24 @@ import contextlib
 import errno
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
 import click
+import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
-from meshwit.client import console
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each import detaching
 from meshwit.client.each.command_job import CommandInputs, CommandJob
 from meshwit.client.each.commands import job_streams
-from meshwit.client.each.halting import Halting
 from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs
 from meshwit.client.each.printing import say
-from meshwit.client.each.run_streams import Placement
+from meshwit.client.each.run_streams import Placement, RunStreams
+from meshwit.client.each.saved_commands import CommandFolder
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing import confirm_borrowing, show_plan
 from meshwit.client.task_errors import StreamEndedError
@@ -33,9 +33,11 @@ from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.programs.caller_folder import CommandOptions
+from meshwit.programs.halting import Halting
 
 app = CommandLine()
 
+_job_start = lazy_module("meshwit.client.each.job_start")
 _WITH_ASSIGNMENTS: Final = ("--grid", "--collect")
 _BROKEN_PIPE: Final = 141
 
@@ -133,7 +135,9 @@ def each(
     duplicates: Annotated[bool, Option("--duplicates", help="Let a slow run start again on a faster device.")] = False,
     here: Annotated[bool, Option("--here", help="Use only this device, without a peer.")] = False,
     plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
+    as_json: Annotated[bool, Option("--json", help="Print one JSON object for each run.")] = False,
     queue: JobOptions = NO_OPTIONS,
+    every: Annotated[str, Option(hidden=True)] = "",
     implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
 ) -> None:
     """Run a program once per input, on all devices, with the syntax of GNU parallel.
@@ -147,20 +151,22 @@ def each(
     them. A run that lacked a file or program is repeated. The exit code is the number of failed runs, up to 101, or
     255 for another error.
     """
-    background = detaching.detached_folder()
+    background, resumed = detaching.detached_folder(), CommandFolder.find_resumed()
+    if resumed:
+        queue = msgspec.structs.replace(queue, detach=False, at="", after="", on_end="")
     with _errors(), in_process_peer():
         if (ungroup or linebuffer) and (queue.detach or queue.is_scheduled):
             hint = "watch a run with: meshwit items JOB --output N --follow"
             raise CommandError("-u and --linebuffer cannot be combined with --detach, --at or --after", hint)
-        if not (background or dry_run or plan):
+        if every:
+            raise ValueError("`each` cannot repeat: call Program.Run in a script, and use `meshwit run --every`")
+        if not (background or resumed or dry_run or plan):
             confirm_borrowing(queue)
-        if queue.detach and not (background or dry_run or plan):
-            if here or not first_running():
-                raise CommandError("--detach needs a running peer", "start it: meshwit up")
-            job_id, folder = detaching.detach()
-            console.show(job_id)
-            say(f"keep this device on until the job ends; its output goes to {folder}")
-            return
+            if (queue.detach or queue.on_end) and (here or not first_running()):
+                raise CommandError("--detach and --on-end need a running peer", "start it: meshwit up")
+            if queue.detach and (arg_file or table or pipe or _reads_files(arguments or (), has_grid=bool(grid))):
+                detaching.show_id(detaching.detach(), queue, as_json=as_json)  # a pipe can be read only once
+                return
         if header not in ("", ":"):
             raise ValueError("--header takes only `:`")
         parse_jobs(jobs or "0", 1)
@@ -174,16 +180,40 @@ def each(
             local_paths=resolve_local_paths(local or ()),
         )
         needs = parse_needs(queue) or StreamNeeds()
-        given = CommandInputs(InputOptions(
-            arguments or (), arg_file or (), table, grid or (), link, "\0" if null else delimiter, colsep, bool(header),
-            skip_empty, max_args if group is None else group, fill or many, fill or group is not None, marker, quoted,
-            pipe, block,
-        ))  # fmt: skip
-        line_start = tagstring or ("{}" if tag else None)
+        sources = InputOptions(
+            arguments=arguments or (),
+            arg_files=arg_file or (),
+            table=table,
+            grid=grid or (),
+            link=link,
+            delimiter="\0" if null else delimiter,
+            colsep=colsep,
+            header=bool(header),
+            skip_empty=skip_empty,
+            group=max_args if group is None else group,
+            fill=fill or many,
+            repeats_words=fill or group is not None,
+            marker=marker,
+            quoted=quoted,
+            pipe=pipe,
+            block=block,
+        )
+        given = CommandInputs(sources, resumed.load() if resumed else None)
         output = OutputOptions(
-            keep_order, line_start, verbose, joblog, results, collect or (), out, resume, resume_failed
-        )._replace(ungroup=ungroup, linebuffer=linebuffer)
-        job = CommandJob(given, output, jobs or "0")
+            keep_order=keep_order,
+            tag=tagstring or ("{}" if tag else None),
+            verbose=verbose,
+            joblog=joblog,
+            results=results,
+            collect=collect or (),
+            out=out,
+            resume=resume,
+            resume_failed=resume_failed,
+            ungroup=ungroup,
+            linebuffer=linebuffer,
+            as_json=as_json,
+        )
+        job = CommandJob(given, output, jobs or "0", resumed)
         if plan:
             files, names = job.sent_names(options)
             besides = "the commands, their input and output, and the names of other files"
@@ -200,21 +230,45 @@ def each(
             here=here,
         )
 
-        def announce(message: str = "") -> None:
-            if message:
-                say(message)
-            if background:
-                detaching.announce(background, streams.stream(at_home=in_place or queue.is_scheduled).id)
-
-        if queue.is_scheduled:
-            lazy_module("meshwit.client.each.waiting").await_start(queue, streams, announce)
-        else:
-            announce()
+        if resumed:
+            streams.continue_job(resumed.job)
+        if queue.is_unattended:
+            rules = _job_start.RunRules(options, queue, tries=retries, halt=halt, duplicates=duplicates)
+            if isinstance(outcome := _job_start.hand_over(job, streams, rules, background), int):
+                raise click.exceptions.Exit(outcome)
+            if queue.detach and not background:
+                detaching.show_id(detaching.detach(), queue, as_json=as_json)
+                return
+            say(f"keep this device on until the job ends: it cannot be sent ahead, since {outcome}")
+        _begin(streams, queue, background, at_home=in_place)
         with Interrupts() as interrupts:
             job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
         if interrupts.count:
             say("interrupted: unfinished runs were stopped")
     raise click.exceptions.Exit(ExitCode.CANCELLED if interrupts.count else halting.exit_code)
+
+
+def _reads_files(arguments: Sequence[str], *, has_grid: bool) -> bool:
+    return any(word.startswith("::::") for word in arguments) or not (has_grid or ":::" in arguments)
+
+
+def _begin(streams: RunStreams, queue: JobOptions, background: Path | None, *, at_home: bool) -> None:
+    """List a job that this process leads, and wait for its start."""
+
+    def announce(message: str = "") -> None:
+        streams.stream(at_home=at_home or queue.is_scheduled)
+        if message:
+            say(message)
+        if queue.on_end and streams.peer:
+            streams.peer.call(f"jobs/{streams.job}/on-end", object, {"tell": queue.on_end, "folder": os.getcwd()})
+        if background:
+            say(f"its output goes to {background}")
+            detaching.announce(background, streams.job)
+
+    if queue.is_scheduled:
+        lazy_module("meshwit.client.each.waiting").await_start(queue, streams, announce)
+    else:
+        announce()
 
 
 @contextlib.contextmanager

@@ -19,8 +19,11 @@ from meshwit.cli.run_options import parse_ranges
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.result_folders import out_of
+from meshwit.lazy import lazy_module
+from meshwit.model.delivery import JobKind
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
+from meshwit.peer.jobs.stream_summaries import describe_remedy
 
 app = CommandLine()
 
@@ -30,7 +33,9 @@ def resume(
     job: JobName,
     again: Annotated[bool, Option("--again", help="Retry items that may already have run.")] = False,
     skip: Annotated[bool, Option("--skip", help="Mark items that may already have run as failed.")] = False,
-    items: Annotated[str, Option(metavar="ITEMS", help="Compute these items again, counted from 0: 3,10-12.")] = "",
+    items: Annotated[
+        str, Option(metavar="ITEMS", help="Compute these items again, from 0, or runs from 1: 3,10-12.")
+    ] = "",
     out: Annotated[
         Path | None, Option(metavar="FOLDER", help="Output folder; by default that of the original run.")
     ] = None,
@@ -54,13 +59,27 @@ def resume(
             raise CommandError(f"--items needs a job that has ended, and {meant.label} is {meant.state}")
         if meant.state == "paused":
             code: int = _go_on(client, meant, as_json)
+        elif meant.program:
+            code = _resume_program(client, meant, has_items=bool(items), as_json=as_json)
         else:
-            client.resume_job(meant.id, decision, parse_ranges(items, "item") or None)
+            first = int(meant.kind == JobKind.EACH)
+            if first and 0 in parse_ranges(items, "run"):
+                raise CommandError("the runs of `each` count from 1")
+            client.resume_job(meant.id, decision, [item - first for item in parse_ranges(items, "item")] or None)
             options = options._replace(out=out_of(meant.id, out, quiet=quiet))
             if meant.state == "held" and not meant.to_decide and not quiet:
                 print(f"{question(meant)}; {until_back(meant)}. Ctrl-C ends this wait only", file=sys.stderr)
             code = follow_attached(client, meant, options, home, resumed=meant.state not in UNFINISHED)
     raise click.exceptions.Exit(code)
+
+
+def _resume_program(client: ControlClient, job: JobView, *, has_items: bool, as_json: bool) -> int:
+    if job.kind != JobKind.EACH or job.submitter_id != client.mesh().me.id:
+        raise CommandError(f"{job.label} ran in a process on {job.submitter}", describe_remedy(job))
+    if has_items:
+        raise CommandError("--items needs a detached job", "without it, all runs that have not succeeded run again")
+    code: int = lazy_module("meshwit.client.each.saved_commands").resume_command(client.folder, job.id, as_json=as_json)
+    return code
 
 
 def _go_on(client: ControlClient, job: JobView, as_json: bool) -> ExitCode:

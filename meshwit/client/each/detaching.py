@@ -1,7 +1,8 @@
-"""`--detach`: the command runs again in the background, since a process on this device must apply the results."""
+"""`--detach` for a job that may need a process on this device: the command runs again in the background."""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -10,8 +11,10 @@ import time
 from pathlib import Path
 from typing import Final
 
+from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.files.atomic_write import whole_file
+from meshwit.model.job_options import JobOptions
 from meshwit.system import SYSTEM
 from meshwit.workspace.paths import remove_tree
 
@@ -19,25 +22,41 @@ _VARIABLE: Final = "MESHWIT_EACH_DETACHED"
 KEPT_DAYS: Final = 30
 
 
-def detach() -> tuple[str, Path]:
-    """Start this command in the background. Returns the job's id and the folder of its output. Raises CommandError."""
+def make_output_folder() -> Path:
+    """A new folder for the output of a detached job. Old ones are deleted. Raises OSError."""
     (parent := SYSTEM.cache_folder() / "each").mkdir(parents=True, exist_ok=True)
     for old in parent.iterdir():
         if time.time() - max(each.stat().st_mtime for each in (old, *old.glob("std*"))) > KEPT_DAYS * 86_400:
             remove_tree(old)
-    folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=parent))
-    with (folder / "stdout").open("wb") as stdout, (folder / "stderr").open("wb") as stderr:
+    return Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=parent))
+
+
+def detach() -> str:
+    """Start this command in the background, and show its messages until it has a job id. Raises CommandError."""
+    folder = make_output_folder()
+    with (folder / "stdout").open("wb") as stdout, (folder / "submission").open("wb") as stderr:
         process = subprocess.Popen(
             [sys.executable, "-m", "meshwit", *sys.argv[1:]], stdout=stdout, stderr=stderr,
             close_fds=False,  # `:::: <(ls)` names an inherited descriptor
             **SYSTEM.python_options({**os.environ, _VARIABLE: str(folder)}),
         )  # fmt: skip
-    while process.poll() is None and not (folder / "job").exists():
-        time.sleep(0.02)
+    with (folder / "submission").open(encoding="utf-8", errors="replace") as messages:
+        while True:
+            is_over = process.poll() is not None or (folder / "job").exists()
+            console.say(messages.read(), end="")
+            if is_over:
+                break
+            time.sleep(0.02)
     if not (folder / "job").exists():
-        message = (folder / "stderr").read_text(errors="replace").strip().removeprefix("error: ")
-        raise CommandError(message, code=ExitCode.USAGE)
-    return (folder / "job").read_text(), folder
+        raise CommandError("the job was not started", code=ExitCode.USAGE)
+    return (folder / "job").read_text()
+
+
+def show_id(job: str, options: JobOptions, *, as_json: bool) -> None:
+    """Print the id of a detached job, as `meshwit run` does."""
+    console.show(
+        json.dumps({"state": "scheduled" if options.is_scheduled else "running", "id": job}) if as_json else job
+    )
 
 
 def detached_folder() -> Path | None:
@@ -47,5 +66,8 @@ def detached_folder() -> Path | None:
 
 def announce(folder: Path, job: str) -> None:
     """Let the command that started this process return."""
+    sys.stderr.flush()
+    with (folder / "stderr").open("ab") as errors:
+        os.dup2(errors.fileno(), sys.stderr.fileno())
     with whole_file(folder / "job") as file:
         file.write(job.encode())

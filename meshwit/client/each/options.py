@@ -47,6 +47,7 @@ class OutputOptions(NamedTuple):
     resume_failed: bool
     ungroup: bool = False
     linebuffer: bool = False
+    as_json: bool = False
 
 
 def parse_jobs(text: str, slots: int) -> int:

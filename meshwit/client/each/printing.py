@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections import Counter
 from functools import partial
 from typing import BinaryIO, Final
 
+from meshwit.bench.durations import duration_text
 from meshwit.blob import BlobSource
 from meshwit.client import console
 from meshwit.client.each.runner import EndedRun
 from meshwit.client.executor.progress_line import hide_progress
-from meshwit.model.display_text import one_line
+from meshwit.model.display_text import count_text, one_line
+from meshwit.programs.halting import Halting
 from meshwit.programs.templates import Template
 from meshwit.workspace.entries import Content, open_content
 
+FAILURES_SHOWN: Final = 5
 WARNINGS_SHOWN: Final = 5
 """For each kind; the job's log has the others."""
 
@@ -95,6 +99,27 @@ class RunPrinter:
                 target.write(start + chunk[:-1].replace(b"\n", b"\n" + tag) + chunk[-1:] if tag else chunk)
                 start = tag if chunk.endswith(b"\n") else b""
             target.flush()
+
+
+class JsonPrinter(RunPrinter):
+    """Prints one line of JSON for each run instead of its output."""
+
+    def _print_output(self, run: EndedRun) -> None:
+        reply = run.reply
+        fields = {"run": run.inputs.number, "inputs": list(run.inputs.values), "command": run.command}
+        fields |= {"exit_code": reply.status, "error": reply.error, "device": reply.device, "seconds": reply.seconds}
+        for name, content in (("stdout", reply.stdout), ("stderr", reply.stderr)):
+            with open_content(content, self._store) as output:
+                fields[name] = output.read().decode(errors="surrogateescape")
+        self._copy(json.dumps(fields).encode() + b"\n", b"", sys.stdout.buffer)
+
+
+def summarize_runs(halting: Halting, devices: Counter[str], seconds: float) -> str:
+    """The last line of a job."""
+    shares = ", ".join(f"{count:,} on {name}" for name, count in devices.most_common())
+    failed = f", {halting.failed:,} failed" if halting.failed else ""
+    halted = "; stopped by --halt" if halting.is_reached else ""
+    return f"{count_text(halting.done, 'run')} in {duration_text(seconds)}{failed}{shares and ': '}{shares}{halted}"
 
 
 def describe(run: EndedRun) -> str:

@@ -155,6 +155,15 @@ class RunStreams:
         return self.borrows or self._has_clusters or bool(self.copying.keys() - self._excluded)
 
     @property
+    def job(self) -> str:
+        """The id under which the job is listed, once it has a stream; empty without a peer."""
+        return self._calling.continues or next(iter(self._streams.values())).id
+
+    def continue_job(self, job: str) -> None:
+        """Before the first stream: take the place of a job that has ended."""
+        self._calling = msgspec.structs.replace(self._calling, continues=job)
+
+    @property
     def slots(self) -> int:
         """How many runs can work at the same time, as far as is known."""
         return max(stream.slots for stream in list(self._streams.values()))

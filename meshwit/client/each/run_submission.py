@@ -36,7 +36,6 @@ Job:each(Object:plan, ObjectCollection:inputs)
         => Program.RunInput(plan, input);
 }
 """
-RUNS_MAX: Final = 1_000_000
 KEEP_S: Final = 7 * 86_400.0
 """From its end, once it has been delivered."""
 

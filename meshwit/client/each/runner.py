@@ -19,7 +19,6 @@ from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from meshwit.client.each.halting import Halting
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.job_notices import JobNotices
 from meshwit.client.each.run_streams import FileMeans, RunStreams
@@ -30,6 +29,7 @@ from meshwit.model.input_text import describe_input
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
 from meshwit.programs.caller_folder import CommandOptions, PreparedRun
+from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.templates import Inputs, Template
@@ -123,7 +123,7 @@ class Runner:
         self.on_retry: Callable[[EndedRun], None] = lambda _: None
         self._plan, self._streams, self._halting = plan, streams, halting
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
-        job = self._main.id or self._folder.token
+        job = streams.job or self._folder.token
         self._settlement = Settlement(self._folder, job, streams.name, allows_repeats=plan.options.allows_repeats)
         self._policy = self._settlement.policy
         self._policy.has_home = streams.has_home

@@ -387,6 +387,8 @@ class JobRequests:
         if self.engine.replicated is None:
             raise PeerError("this peer stores no jobs")
         self.known_jobs.check_steering(self.known_jobs.ticket(job), "cancel", self.engine.me, leads=True)
+        if (summaries := self.known_jobs.programs.summaries) and summaries.cancel(job):
+            return True
         is_ended = await self.engine.replicated.abandon(job)
         for view in self.known_jobs.views(job) if is_ended else ():
             self.engine.mesh.job_changed(view.id, view.name, view.state)
@@ -448,7 +450,7 @@ class JobRequests:
 
     def interrupted(self) -> list[JobView]:
         """Stored jobs that have not ended and that no known peer leads."""
-        return [view for view in self.known_jobs.views() if view.state in (INTERRUPTED, HELD)]
+        return [view for view in self.known_jobs.views() if view.state in (INTERRUPTED, HELD) and not view.program]
 
     @property
     def is_busy(self) -> bool:

@@ -1,13 +1,14 @@
 """List current and recent Python callers of this peer as jobs. Shell.
 
-A caller opens a stream per kind of call, and again when its code changes; users see them as one job. It is kept only
-in memory, with its events, since the caller has the results.
+A caller opens a stream per kind of call, and again when its code changes; users see them as one job. Only a summary
+is stored, since the caller has the results.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -16,6 +17,7 @@ from meshwit import events
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
+from meshwit.peer.jobs.stream_summaries import StreamSummaries
 from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.progress.job_feed import JobFeed
 from meshwit.peer.leader.running_job import RunningJob
@@ -30,8 +32,10 @@ WHOLE_MAX: Final = 8
 class ProgramRun:
     """One run of a program."""
 
-    def __init__(self, job: RunningJob, name: str) -> None:
-        self.id = job.id
+    def __init__(self, job: RunningJob, name: str, earlier: JobView | None = None) -> None:
+        """`earlier` is the job that it continues."""
+        self.id, self._first_stream = earlier.id if earlier else job.id, job.id
+        self._earlier_total = earlier.total if earlier else 0
         self.name = name
         self.ticket = job.ticket or JobTicket("", interactive=True)
         self.started = job.started
@@ -62,7 +66,7 @@ class ProgramRun:
 
         def tell(event: events.JobEvent) -> None:
             match event:
-                case events.JobStarted() if job.id != self.id:
+                case events.JobStarted() if job.id != self._first_stream:
                     return
                 case events.JobStarted():
                     event = msgspec.structs.replace(event, job=self.name)
@@ -102,11 +106,13 @@ class ProgramRun:
         peers: Counter[str] = Counter()
         for each in self.progress.values():
             peers.update(each.peers)
+        total = sum(progress.total for progress in self.progress.values())
+        done_earlier = max(0, self._earlier_total - total)
         return JobView(
             id=self.id, name=self.name, state=self.state,
             started=self.started, elapsed_s=(time.time() if self.open else self.ended_at) - self.started,
-            done=sum(each.done for each in self.progress.values()),
-            total=sum(each.total for each in self.progress.values()),
+            done=done_earlier + sum(each.done for each in self.progress.values()),
+            total=done_earlier + total,
             failed=sum(each.failed for each in self.progress.values()),
             unverified=sum(progress.unverified for job, progress in self.progress.items() if job in self.open),
             leader=leader, submitter=leader, peers=dict(peers), program=True,
@@ -122,14 +128,30 @@ class ProgramRuns:
 
     def __init__(self) -> None:
         self._runs: dict[str, ProgramRun] = {}
+        self.summaries: StreamSummaries | None = None
+
+    def keep_summaries(self, profile: Path, leader: str) -> StreamSummaries:
+        """List the runs of this peer's earlier processes too."""
+        self.summaries = StreamSummaries(profile, lambda: self._list_current(leader))
+        return self.summaries
+
+    def _take_continued(self, job: str) -> JobView | None:
+        for program, run in self._runs.items():
+            if run.id == job and not run.open:
+                return self._runs.pop(program).view("")
+        return self.summaries.earlier.pop(job, None) if self.summaries else None
 
     def opened(self, job: RunningJob) -> None:
         """Note a stream of a program."""
         assert job.calling is not None
         program = job.calling.tenant.partition("-")[0]
-        run = self._runs.get(program) or ProgramRun(job, job.calling.name or "program")
+        run = self._runs.get(program) or ProgramRun(
+            job, job.calling.name or "program", self._take_continued(job.calling.continues)
+        )
         self._runs[program] = run
         run.add(job)
+        if (summaries := self.summaries) is not None:
+            job.feed.watch(lambda _: summaries.save_soon(), after=0)
         for each in sorted(self._runs.values(), key=lambda each: each.ended_at)[:-WHOLE_MAX]:
             if not each.open and each.is_whole:
                 each.feed.log.shorten()
@@ -137,10 +159,15 @@ class ProgramRuns:
                 each.is_whole = False
         over = [key for key, each in self._runs.items() if not each.open]
         for key in over[: max(0, len(self._runs) - KEPT_MAX)]:
-            del self._runs[key]
+            view = self._runs.pop(key).view("")
+            if self.summaries and view.kind == "each" and (view.failed or view.done < view.total):
+                self.summaries.earlier[view.id] = view  # it can be resumed
 
     def views(self, leader: str) -> list[JobView]:
         """Views of the runs that have made a call, or are in the queue."""
+        return [*(self.summaries.earlier.values() if self.summaries else ()), *self._list_current(leader)]
+
+    def _list_current(self, leader: str) -> list[JobView]:
         return [run.view(leader) for run in self._runs.values() if run.progress or run.ticket.submitted_at]
 
     def ended(self, id: str) -> ProgramRun | None:

@@ -101,6 +101,8 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     local_paths: tuple[bytes, ...] = ()
     umask: int | None = None
     traces_inputs: bool = False
+    continues: str = ""
+    """The id of the ended job whose place it takes in the list, if any."""
 
     def by_name_only(self) -> CallingProgram:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

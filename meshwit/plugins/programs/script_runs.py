@@ -93,7 +93,7 @@ def run_input(context: Context, host: RunHost) -> dict[str, Any]:
     """Run the request that the leader of a recorded `each` has prepared. Its log has the whole output."""
     if context.run_request is None or isinstance(context.run_request, str):
         raise ValueError(context.run_request or "only `meshwit each` can use it: scripts call Program.Run")
-    reply, context.run_reply = execute(context.run_request, host, log=False)
+    reply, context.run_reply = execute(context.run_request, host)
     ends = {name: read_end(getattr(reply, name), context.blobs, SHOWN_BYTES) for name in ("stdout", "stderr")}
     return result_row(reply, {}, context.blobs) | {name: shown(end) for name, end in ends.items()}
 

@@ -456,7 +456,8 @@ class StepRun:
 
     def item_text(self, number: int) -> str:
         """An item, shortened for messages."""
-        return short_text(self.items[number], 60)
+        item = self.items[number]
+        return short_text(item[0] if self.activity == "Program.RunInput" and isinstance(item, list) else item, 60)
 
     def failure(self, number: int, fault: TaskFault, peer: str) -> Failure:
         """Build the failure of an item, with all that is known of it."""

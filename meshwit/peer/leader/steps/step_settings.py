@@ -102,7 +102,8 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
         runs_programs=activity.runs_program,
         timeout_s=activity.timeout_s or defaults.timeout_s,
         memory_max_bytes=activity.memory_max_bytes or defaults.memory_max_bytes,
-        requires=required([activity]),
+        requires=all_of([required([activity]), NOTHING if activity.local else defaults.requires]),
+        retries=0 if activity.effect else defaults.retries,
         resources=_resources([activity], NO_RESOURCES, cores_min=0),
         changes_files=activity.local and activity.effect,
     )

@@ -1,5 +1,0 @@
-"""See `meshwit.programs.halting`."""
-
-from meshwit.programs.halting import Halting
-
-__all__ = ["Halting"]

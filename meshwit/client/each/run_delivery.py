@@ -1,0 +1,179 @@
+"""The `KindDelivery` of `each`: the changes of its runs, their output, and the files that record them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from meshwit.client.delivery.folder_delivery import deliver_folder, is_undelivered, list_notes, read_sets
+from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
+from meshwit.client.each.printing import FAILURES_SHOWN, JsonPrinter, RunPrinter, describe, say, summarize_runs
+from meshwit.client.each.run_recorder import RecordFiles, RunRecorder
+from meshwit.client.each.run_submission import EachDetails
+from meshwit.client.each.runner import EndedRun
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.files.atomic_write import whole_file
+from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.outcome import JobState
+from meshwit.programs.halting import Halting
+from meshwit.programs.input_runs import unpack_input
+from meshwit.programs.messages import RunOutcome, RunReply, unpack
+from meshwit.programs.templates import Template
+from meshwit.workspace.ahead.change_sets import RecordedRun
+
+
+class _RecordedOnce:
+    """Lets the record files get each run once, whenever a delivery is killed.
+
+    Before a run is added, a file notes the sizes that they had. A second one lists the runs that they have.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._sizes, self._list = folder / "record-sizes", folder / "recorded-runs"
+        self.done = set(self._list.read_bytes().splitlines()) if self._list.exists() else set()
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            name, sizes = msgspec.msgpack.decode(self._sizes.read_bytes(), type=tuple[bytes, dict[bytes, int]])
+            for path, size in sizes.items() if name not in self.done else ():
+                if os.path.isfile(path) and os.path.getsize(path) > size:
+                    os.truncate(path, size)
+
+    def add(self, recorded: RecordedRun, run: EndedRun, recorder: RunRecorder, home: str) -> None:
+        name = b"%d %d." % (recorded.item, recorded.generation)
+        if name in self.done:
+            return
+        files = filter(Path.is_file, recorder.list_files(run.inputs))
+        with whole_file(self._sizes) as file:
+            file.write(msgspec.msgpack.encode((name, {os.fsencode(path): path.stat().st_size for path in files})))
+        recorder.add(run, home)
+        with self._list.open("ab") as file:
+            file.write(b"\n" + name)
+        self.done.add(name)
+
+
+def deliver(job: RecordedJob, out: Path | None) -> None:
+    """See `KindDelivery`."""
+    details = job.read_details(EachDetails)
+    try:
+        if out is not None:
+            _export(job, details, out)
+        elif is_undelivered(job):
+            with contextlib.chdir(os.fsdecode(job.terms.folder)), _redirected(details.output_folder):
+                _deliver_home(job, details)
+    except ValueError as reason:
+        raise CommandError(str(reason), code=ExitCode.EACH_ERROR) from None
+
+
+def report(job: RecordedJob, *, as_json: bool) -> int:
+    """See `KindDelivery`."""
+    details = job.read_details(EachDetails)
+    recorded = {run.item: run for change_set in read_sets(job) if (run := change_set.run) and not run.is_retried}
+    printer = _make_printer(job, details, JsonPrinter if as_json else RunPrinter)
+    for run in (ended := _list_ended(job, details, recorded)):
+        printer.add(run)
+    printer.close()
+    return _summarize(job, details, ended)
+
+
+def _deliver_home(job: RecordedJob, details: EachDetails) -> None:
+    records, once = details.records, _RecordedOnce(job.state_folder)
+    recorder = RunRecorder(records, job.store, resumes=records.resumes or bool(once.done))
+    printer, latest = _make_printer(job, details), dict[int, RecordedRun]()
+
+    def take(recorded: RecordedRun) -> None:
+        earlier, latest[recorded.item] = latest.get(recorded.item), recorded
+        if earlier is None or earlier.generation < recorded.generation:
+            run = _unpack_run(recorded, details)
+            if records.joblog or records.results or records.table:
+                once.add(recorded, run, recorder, details.home)
+            if details.output_folder:
+                printer.add(run)
+
+    deliver_folder(job, None, take)
+    printer.close()
+    if recorder.study:
+        recorder.study.table.sort()
+    if details.output_folder:
+        _summarize(job, details, _list_ended(job, details, latest))
+
+
+def _export(job: RecordedJob, details: EachDetails, out: Path) -> None:
+    latest: dict[int, RecordedRun] = {}
+    deliver_folder(job, out, lambda recorded: latest.update({recorded.item: recorded}))
+    with contextlib.chdir(out):
+        recorder = RunRecorder(_select_inside(details.records), job.store, resumes=False)
+        if recorder.log:
+            recorder.log.begin()
+        for _, recorded in sorted(latest.items()):
+            recorder.add(_unpack_run(recorded, details), details.home)
+
+
+def _select_inside(records: RecordFiles) -> RecordFiles:
+    """The same files for another folder. Those outside the job's go into it, under their names."""
+
+    def place(path: bytes) -> bytes:
+        if os.path.isabs(path) or b".." in path.replace(b"\\", b"/").split(b"/"):
+            return os.path.basename(os.path.normpath(path))
+        if b"{" not in (folder := os.path.dirname(path)) and folder:
+            os.makedirs(folder, exist_ok=True)
+        return path
+
+    joblog, results, table = map(place, (records.joblog.removeprefix(b"+"), records.results, records.table))
+    return msgspec.structs.replace(records, joblog=joblog, results=results, table=table)
+
+
+@contextlib.contextmanager
+def _redirected(output_folder: bytes) -> Iterator[None]:
+    """Each delivery writes these two files from the start."""
+    with contextlib.ExitStack() as stack:
+        if output_folder:
+            (folder := Path(os.fsdecode(output_folder))).mkdir(parents=True, exist_ok=True)
+            for name, redirect in (("stdout", contextlib.redirect_stdout), ("stderr", contextlib.redirect_stderr)):
+                file = (folder / name).open("w", encoding="utf-8", errors="backslashreplace", buffering=1)
+                stack.enter_context(redirect(stack.enter_context(file)))
+        yield
+
+
+def _make_printer(job: RecordedJob, details: EachDetails, kind: type[RunPrinter] = RunPrinter) -> RunPrinter:
+    names = list(map(os.fsdecode, details.records.names))
+    tag = None if details.tag is None else Template(os.fsdecode(details.tag).replace("\\t", "\t"), names)
+    outputs = not details.records.results
+    return kind(job.store, keep_order=details.keep_order, tag=tag, commands=details.verbose, outputs=outputs)
+
+
+def _unpack_run(recorded: RecordedRun, details: EachDetails) -> EndedRun:
+    outcome = unpack([recorded.outcome], RunOutcome)
+    inputs = unpack_input(details.inputs[recorded.item], outcome.slot)
+    warnings = [ActivityWarning(code, message) for code, message in outcome.warnings]
+    return EndedRun(recorded.item, inputs, os.fsdecode(outcome.command), outcome.reply, warnings)
+
+
+def _list_ended(job: RecordedJob, details: EachDetails, recorded: dict[int, RecordedRun]) -> list[EndedRun]:
+    """The recorded runs, and those that were skipped or that no device could start."""
+    runs = {item: _unpack_run(run, details) for item, run in recorded.items()}
+    for result in job.read_items() if len(runs) < len(details.inputs) else ():
+        if isinstance(result, RecordedItem) and result.error and (item := result.number) not in recorded:
+            runs[item] = EndedRun(item, unpack_input(details.inputs[item], 1), "", RunReply().failed(result.error))
+    return list(runs.values())
+
+
+def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> int:
+    halting = Halting(details.plan.halt)
+    for run in runs:
+        halting.count(run.reply.status, len(details.inputs))
+    failures = [f"{describe(run)}: {run.reply.failure}" for run in runs if run.reply.exit_code > 0]
+    for line in (*failures[:FAILURES_SHOWN], *list_notes(job)):
+        say(line)
+    seconds = next((view.elapsed_s for view in job.peer.jobs_like(job.id)), 0.0)
+    say(summarize_runs(halting, Counter(run.reply.device for run in runs if run.reply.device), seconds))
+    if details.records.table:
+        say(f"the results are in {os.fsdecode(details.records.table)}")
+    if job.state is JobState.COMPLETED or (halting.is_reached and job.state is JobState.FAILED):
+        return halting.exit_code
+    error = job.error.replace("`Program.RunInput`", "the command") or "the job was cancelled"
+    say(f"{error}; to continue: meshwit resume {job.id}")
+    return ExitCode.CANCELLED if job.state is JobState.CANCELLED else ExitCode.EACH_ERROR

@@ -1,0 +1,159 @@
+"""What a job over a folder does while its submitter is away, and what arrives afterwards. The devices use copies."""
+
+from __future__ import annotations
+
+import json
+import signal
+
+import pytest
+
+from tests.jobs.job_kinds import read_files
+from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
+from tests.mesh.devices import wait_for
+from tests.netlab import require_netlab
+from tests.programs.hosts import Shell, separate_hosts
+
+pytestmark = pytest.mark.long
+TOMORROW = '--at "$(date -d +1day "+%F %T")"'
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    require_netlab()
+    with separate_hosts(2, *OPTIONS) as (work, devices):
+        yield LaptopMesh(devices, lambda name: Shell(work / name, devices[0]))
+
+
+def start_without_laptop(mesh, job):
+    mesh.switch_off()
+    with mesh.client(mesh.box) as client:
+        client.resume_job(job)
+
+
+def test_items_that_need_more_wait_by_name(mesh):
+    shell = mesh.shell()
+    shell("for n in a b c; do echo $n > $n.txt; done; echo b.txt > .meshwitignore; echo far > ../outside")
+    (shell.folder / "up.wit").write_text(
+        'Job:Up() { Grid.ForEach(path in Files.Glob("*.txt"), ProcessingOptions(OnError: "Skip"))'
+        ' => Files.WriteText(path + ".up", Text.Upper(Files.ReadText(path))); }'
+    )
+    script = shell(f"meshwit run up.wit {TOMORROW}").stdout.strip()
+    line = f"each --detach {TOMORROW} 'cat {{}} > {{/}}.copy || true' ::: *.txt ../outside"
+    each = shell(line).stdout.strip()
+    start_without_laptop(mesh, script)
+    with mesh.client(mesh.box) as client:
+        client.resume_job(each)
+    for job, count in (script, "1 item waits"), (each, "2 items wait"):
+        view = mesh.wait_for_state(job, "held", mesh.box)
+        assert f"{count} for d0" in view["held_question"] and "needs b.txt" in view["held_question"]
+        assert view["done"] == 2
+    mesh.switch_on()
+    mesh.wait_for_delivery(script)
+    mesh.wait_for_delivery(each)
+    assert shell("cat *.up *.copy").stdout.split() == ["A", "B", "C", "a", "b", "c", "far"]
+
+
+def test_files_that_the_user_changed_meanwhile_stay(mesh):
+    shell = mesh.shell()
+    shell("for n in a b c d; do echo $n > $n; done; echo old > d.out; echo m > m")
+    line = "'if [ {} = m ]; then mv m moved; else cat {} > {}.out; rm {}; fi; printenv TOKEN' ::: a b c d m"
+    job = shell(f"TOKEN=s3cr3t-value each --detach {TOMORROW} --joblog jobs.log {line}").stdout.strip()
+    start_without_laptop(mesh, job)
+    mesh.wait_for_state(job, "completed", mesh.box)
+    shell("echo mine > a.out; echo edited > b")
+    inode = (shell.folder / "m").stat().st_ino
+    mesh.switch_on()
+    mesh.wait_for_delivery(job)
+    files = read_files(shell.folder)
+    assert len(files.pop("jobs.log").splitlines()) == 6 and (shell.folder / "moved").stat().st_ino == inode
+    expected = {"a.out": "mine", f"a.conflict-{job[:6]}.out": "a", "b": "edited", "b.out": "b", "c.out": "c"}
+    assert {name: data.decode().strip() for name, data in files.items()} == expected | {"d.out": "d", "moved": "m"}
+    result = shell(f"meshwit result {job}")
+    assert result.stdout == "s3cr3t-value\n" * 5 and "a.out changed" in result.stderr and "not deleted" in result.stderr
+    assert shell(f"meshwit undo {job} >&2; cat c d.out m").stdout.split() == ["c", "old", "m"]
+
+
+def test_a_later_job_sees_the_outputs_of_an_earlier_one(mesh):
+    shell = mesh.shell()
+    shell("echo 0 > total; echo start > log")
+    adding = "'n=$(cat total); echo $((n + {})) > total; echo {} >> log'"
+    first = shell(f"each --detach {TOMORROW} {adding} ::: 1 2 3 4").stdout.strip()
+    second = shell(f"echo 100 | each --detach --after {first} {adding}")
+    assert "may be switched off" in second.stderr
+    start_without_laptop(mesh, first)
+    mesh.wait_for_state(second.stdout.strip(), "completed", mesh.box)
+    mesh.switch_on()
+    mesh.wait_for_delivery(second.stdout.strip())
+    assert read_files(shell.folder) == {"total": b"110\n", "log": [b"1", b"100", b"2", b"3", b"4", b"start"]}
+
+
+def test_runs_on_both_sides_of_a_partition_count_once(mesh):
+    shell = mesh.shell()
+    shell("echo 0 > total")
+    line = "each --detach 'n=$(cat total); sleep 0.7; echo $((n + {})) > total; echo {} >> log' ::: $(seq 40)"
+    job, _ = mesh.start_midway(shell, line)
+    mesh.laptop.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", "pfifo", "limit", "0"])
+    before = mesh.laptop.job(job)["done"]
+    mesh.wait(job, lambda view: view["done"] > before + 2)
+    mesh.switch_off()
+    mesh.laptop.host.run(["tc", "qdisc", "del", "dev", "eth0", "root"])
+    mesh.wait_for_state(job, "completed", mesh.box)
+    mesh.switch_on()
+    mesh.wait_for_delivery(job)
+    assert read_files(shell.folder) == {"total": b"820\n", "log": sorted(b"%d" % n for n in range(1, 41))}
+
+
+def test_attack_variables_are_in_no_record_or_blob(mesh):
+    shell = mesh.shell()
+    job = shell("TOKEN=0f9e8d7c-secret each --detach 'test -n \"$TOKEN\"; : {}' ::: 1 2 3").stdout.strip()
+    mesh.wait_for_delivery(job)
+    files = (file for device in mesh.devices for file in device.folder.rglob("*") if file.is_file())
+    holding = [file for file in files if b"0f9e8d7c-secret" in file.read_bytes()]
+    assert {(file.name, file.stat().st_mode & 0o777) for file in holding} == {("private.msgpack", 0o600)}
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "-k --tag 'echo {1}{2}; exit {2}' ::: a $'\\xff' ::: 0 3",
+        "-j1 'cat last; echo {} > last' ::: 1 2 3 4",
+        "-j1 --halt soon,fail=1 'touch {}; exit {}' ::: 0 7 00",
+        "-j1 --halt now,success=1 'touch {}; exit {}' ::: 1 0 2",
+        "-k --retries 3 'echo >> {}; test $(wc -l < {}) = {}' ::: 2 5",
+        "-k --timeout 1 'sleep {}; echo {}' ::: 0 60",
+        "-k -N2 --results res 'echo {#} {}' ::: a b c",
+        "-k echo :::",
+    ],
+)
+def test_detached_runs_equal_attached_ones(mesh, line):
+    attached, detached = mesh.shell(), mesh.shell()
+    expected = attached(f"echo 0 > last; each {line}", None)
+    got = detached(f"echo 0 > last; meshwit result --wait $(each --detach {line})", expected.returncode)
+    assert (got.stdout, detached.files()) == (expected.stdout, attached.files())
+
+
+def test_a_failed_run_is_resumed(mesh):
+    shell = mesh.shell()
+    job = json.loads(shell("touch a c; each --detach --json 'cat {} && echo {} >> log' ::: a b c").stdout)["id"]
+    runs = map(json.loads, shell(f"meshwit result --wait --json {job}", 1).stdout.splitlines())
+    assert {run["run"]: run["exit_code"] for run in runs} == {1: 0, 2: 1, 3: 0}
+    assert shell(f"touch b; meshwit resume {job}; sort log").stdout.split() == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("start", ["exec each {} ::: $(seq 12)", "exec each {} < <(seq 12)"])
+def test_an_attached_job_is_resumed_without_a_job_log(mesh, start):
+    shell = mesh.shell()
+    process = shell.start("export WORD=kept; " + start.format("'sleep 0.7; echo $WORD {} >> log'"))
+    running = wait_for(
+        lambda: [job for job in mesh.laptop.get("jobs") if job["state"] == "running" and job["done"] > 2], "runs"
+    )
+    process.send_signal(signal.SIGSTOP)
+    mesh.switch_off()
+    process.kill()
+    shell.finish(process, None)
+    mesh.switch_on()
+    job = running[0]["id"]
+    assert mesh.laptop.job(job)["state"] == "interrupted"
+    shell(f"cd /; meshwit resume {job}")
+    assert read_files(shell.folder) == {"log": sorted(b"kept %d" % n for n in range(1, 13))}
+    assert [mesh.laptop.job(job)[field] for field in ("state", "done", "total")] == ["completed", 12, 12]
