@@ -190,7 +190,7 @@ class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
 
 
 ENDLESS_WAIT_MS: Final = 2**31 - 1
-"""A wait of this length stands for work outside the script, which its text names."""
+"""A wait of this length stands for work outside the script, which its text names. It never ends by itself."""
 FOR_CLUSTER: Final = "for a peer of the cluster"
 """Starts the reason of a job that cannot continue without one."""
 

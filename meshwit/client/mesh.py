@@ -202,9 +202,8 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 
     Args:
         script: as for `run`, like the other arguments.
-        params: the job's parameters, plus `keep_s` (seconds to keep results), `standbys`, `title`, `priority`,
-            `at` (a string or datetime), `after` (a job or its id), `every`, `borrow`, `verify_all` and
-            `keep_unchecked`.
+        params: the job's parameters, plus `keep_s` (seconds to keep results), `standbys` and the job options.
+            `at` may be a datetime, and `after` a job.
 
     Raises:
         ScriptError: the script has errors.

@@ -20,6 +20,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
+import msgspec
+
 from meshwit.bench.resources import (
     NamedResources,
     parse_resources,
@@ -34,8 +36,9 @@ from meshwit.lang.program import Program
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
-from meshwit.model.parameters import bind_parameters, named_job
+from meshwit.model.parameters import ParameterError, bind_parameters, named_job
 from meshwit.outcome import Outcome
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -461,8 +464,14 @@ def _start(
     program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object], notes: JobNotes
 ) -> Handle:
     request = job_placement.python_request(program, job, args, params, may_run_here=True)
+    if (options := request.options.get("queue", NO_OPTIONS)).detach:
+        raise ParameterError("`run` waits for its job: use `meshwit.submit` to detach one")
     if (submitted := job_placement.start_on_mesh(request, notes)) is not None:
         return submitted
+    if ignored := sorted(msgspec.to_builtins(options).keys() - {"title", "priority"}):
+        raise PeerError(
+            f"the job option `{ignored[0]}` needs a peer", "start it with `meshwit up`, and leave out `here`"
+        )
     if not (request.here or in_task() or first_running()):
         warn_working_alone()
     return _shared_session().start(program, job, args, request.params, notes, roots=(Path.cwd(),))

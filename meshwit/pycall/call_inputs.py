@@ -33,7 +33,10 @@ class InputKind(enum.IntEnum):
 
 
 class CallInput(NamedTuple):
-    """One observation. Paths in the caller's folder are relative. A variable has no `stamp`: it may be a secret."""
+    """One observation. Paths in the caller's folder are relative.
+
+    A variable has no `stamp`, since it may be a secret. An empty name stands for all variables.
+    """
 
     kind: InputKind
     name: bytes

@@ -154,7 +154,8 @@ def test_maps_continue_without_their_submitter(shell, hosts):
             return n * lab.GAIN + helper.A + len(os.environ["TOKEN"])
         def read(n):
             return n if n != 1 else os.path.exists("data.txt") and open("data.txt").read()
-        first = meshwit.map(time.sleep, [2] * 14, detach=True)
+        first = meshwit.map(time.sleep, [2] * 8, detach=True)
+        meshwit.map(abs, [-1], name="at home", requires="home", after=first)
         print(json.dumps([meshwit.map(f, range(4), name=f.__name__, after=first).id for f in (measure, read)]))
     """
     _, reading = run(shell, source, "echo A=1 >helper.py; printf mine >data.txt; TOKEN=s3cr3t-t0ken")
@@ -171,3 +172,4 @@ def test_maps_continue_without_their_submitter(shell, hosts):
         device.wait_until_up()
     wait_until_all_know(hosts[1])
     assert run(elsewhere(hosts), "print(json.dumps(meshwit.fetch('read')))") == [0, "mine", 2, 3]
+    assert run(shell, "print(meshwit.fetch('at home'))") == [1]

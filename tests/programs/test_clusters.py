@@ -109,13 +109,13 @@ def test_work_that_only_the_cluster_can_run_waits_for_a_peer(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
+@pytest.mark.parametrize("cluster", ["dask"], indirect=True)
 def test_a_training_waits_for_peers(cluster):
     _, home, _, shell, add = cluster
     home.tell(*add, "--idle", "6", "--max", "2", "--slots", "1", patience_s=200)
     wait_for(lambda: set(home.peers()) == {"d0"}, "the idle peer is forgotten", home, patience_s=90)
     (shell.folder / "fit.py").write_text("import os; print(os.environ['RANK'], 'of', os.environ['WORLD_SIZE'])")
-    done = shell("meshwit train -n 2 fit.py")
+    done = shell("meshwit train -n 2 --requires cluster fit.py")
     assert sorted(done.stdout.splitlines()) == ["0 of 2", "1 of 2"] and "peer of the cluster lab" in done.stderr
     assert "of 9 processes" in shell("meshwit train -n 9 --requires cluster fit.py", 1).stderr
 

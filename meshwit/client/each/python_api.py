@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 from meshwit.bench.durations import parse_duration
-from meshwit.bench.resources import parse_resources
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import command_text, job_streams, portable
 from meshwit.client.each.inputs import InputSource, combine
@@ -17,8 +16,11 @@ from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
+from meshwit.client.jobs.end_notice import notify_at_end
+from meshwit.client.jobs.option_keywords import UNATTENDED, read_job_options
 from meshwit.file_view.support import resolve_local_paths
 from meshwit.model.job_options import JobOptions
+from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
 from meshwit.programs.caller_folder import CommandOptions
 from meshwit.programs.halting import Halting
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
@@ -62,7 +64,7 @@ def each(
         repeat: False for `--no-repeat`.
         retries: further tries of a failed run.
         on_row: called with the row of each run when it ends.
-        resources: `cores`, `memory`, `gpus`, `gpu_memory` and `resources`, as for `Executor`.
+        resources: the other job options, except those that detach or schedule.
 
     Returns:
         A row per run, in input order: `run`, its inputs, the collected values, `exit_code`, `seconds`, `device`,
@@ -78,6 +80,7 @@ def each(
     timeout = (parse_duration(timeout, "timeout") or None) if isinstance(timeout, str) else timeout
     if min(jobs, retries, timeout or 0) < 0:
         raise ValueError("jobs, retries and timeout cannot be negative")
+    further = read_job_options("each", resources, without=UNATTENDED)
     sources = [InputSource([[str(value)] for value in values], [""]) for values in inputs]
     if table is not None:
         is_file = isinstance(table, str | Path)
@@ -100,8 +103,9 @@ def each(
     runs = itertools.starmap(RunInput, enumerate(map(portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)
     queue = JobOptions(title, priority, borrow=borrow, verify_all=verify_all, keep_unchecked=keep_unchecked)
-    placement = Placement(requires, parse_resources(**resources), duplicates=duplicates, queue=queue)
-    streams = job_streams(text, options, placement, log_warning, here=here)
+    placement = Placement(
+        requires, (parse_needs(further) or StreamNeeds()).resources, duplicates=duplicates, queue=queue
+    )
     rows: dict[int, dict[str, Any]] = {}
 
     def add(run: EndedRun) -> None:
@@ -111,8 +115,10 @@ def each(
         rows[run.order] = study.row(run, streams.store, with_numbers=True) | outputs | {"error": run.reply.failure}
         on_row(rows[run.order])
 
-    runner = Runner(plan, streams, halting)
-    runner.run(add)
+    with notify_at_end(further, title or "each"):
+        streams = job_streams(text, options, placement, log_warning, here=here)
+        runner = Runner(plan, streams, halting)
+        runner.run(add)
     for line in runner.notices.summarize():
         log_warning(line)
     return [row for _, row in sorted(rows.items())]

@@ -58,8 +58,7 @@ class EarlierMap:
         if results.has_ended:
             return len(results.items) == len(submission.calls)
         # Its remaining calls may read anything, and nobody checks them for a caller that leaves.
-        names = {*(self._variables or ()), *self._current_variables} if options.detach else ()
-        is_same = all(self._has_same_variable(name) for name in names if not describes_device(name))
+        is_same = not options.detach or self._has_same_variables()
         return is_same and results.job.is_home and results.details.program.folder == submission.folder
 
     def replace(self, peer: ControlClient) -> str:
@@ -84,13 +83,17 @@ class EarlierMap:
             results.job.confirm()
         return submission.start(peer, reused, self._check.chains if reused else {})
 
+    def _has_same_variables(self) -> bool:
+        names = {*(self._variables or ()), *self._current_variables}
+        return all(self._has_same_variable(name) for name in names if not describes_device(name))
+
     def _has_same_variable(self, name: str) -> bool:
         return self._variables is not None and self._variables.get(name) == self._current_variables.get(name)
 
     def _is_unchanged(self, observed: CallInput) -> bool:
         name, submission = os.fsdecode(observed.name), self._submission
         if observed.kind is InputKind.VARIABLE:
-            return self._has_same_variable(name)
+            return self._has_same_variable(name) if name else self._has_same_variables()
         if observed.kind is InputKind.ARCHIVED:
             return submission.archived.get(name) == observed.stamp
         path = os.path.join(submission.folder, name)
@@ -120,5 +123,7 @@ def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierM
 def _explain(changed: CallInput) -> str:
     if changed.kind is InputKind.UNKNOWN:
         return "the calls use another process or a query, whose files are unknown"
-    prefix = "the variable " if changed.kind is InputKind.VARIABLE else ""
-    return f"{prefix}{os.fsdecode(changed.name) or 'the folder'} has changed"
+    name = os.fsdecode(changed.name)
+    if changed.kind is InputKind.VARIABLE:
+        return f"the variable {name} has changed" if name else "a variable has changed"
+    return f"{name or 'the folder'} has changed"

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import time
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from meshwit.client.console import log_warning
+from meshwit.client.jobs.end_notice import notify_at_end
 from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.client.mesh import MeshJob, attach
 from meshwit.client.training.group import run_training
 from meshwit.client.training.training_plan import UNSUPPORTED, TrainingPlan
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.client.training.training_submission import submit_training
-from meshwit.peer.control.job_notifications import check_target, tell
-from meshwit.peer.control.views import JobView
 
 
 def train(
@@ -72,17 +67,6 @@ def train(
 
 def train_attached(plan: TrainingPlan, report: Callable[[str], None]) -> list[str]:
     """Lead a training from this process. Raises as `train`."""
-    check_target(plan.options.on_end)
-    script, began, state = TrainingScript(Path(plan.script), plan.arguments, plan.include), time.monotonic(), "failed"
-    try:
-        devices, state = run_training(plan, script, report), "completed"
-    except KeyboardInterrupt:
-        state = "cancelled"
-        raise
-    finally:
-        if plan.options.on_end:
-            name, elapsed_s = plan.options.title or plan.script, time.monotonic() - began
-            view = JobView(name=name, state=state, file=plan.script, elapsed_s=elapsed_s)
-            with ThreadPoolExecutor(1) as thread:  # a notebook's thread already has an event loop
-                thread.submit(asyncio.run, tell(plan.options.on_end, view, os.getcwd()))
-    return devices
+    script = TrainingScript(Path(plan.script), plan.arguments, plan.include)
+    with notify_at_end(plan.options, plan.script):
+        return run_training(plan, script, report)

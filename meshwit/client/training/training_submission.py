@@ -32,7 +32,7 @@ from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.paths import link_destination, shown
 
 _JOB: Final = "Training"
-_SCRIPT: Final = f'Job:{_JOB}() {{ While(true) {{ Pause({ENDLESS_WAIT_MS}, "training"); }} }}'
+_SCRIPT: Final = f'Job:{_JOB}() {{ Pause({ENDLESS_WAIT_MS}, "training"); }}'
 _OF_SYSTEM: Final = ("/dev", "/proc", "/sys", "/usr", "/bin")
 
 

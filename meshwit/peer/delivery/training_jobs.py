@@ -161,4 +161,4 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 
 def _end_job(leader: JobLeader, _codec: Codec, now: float, question: str) -> list[Effect]:
-    return leader.hold(question, now) if question else leader.complete(now)
+    return leader.hold(question, now) if question else leader.end_waits(now)

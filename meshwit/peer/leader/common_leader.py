@@ -316,14 +316,8 @@ class Leader(abc.ABC):
             self._end_with(Failure(reason), now)
         return self._take_effects()
 
-    def complete(self, now: float) -> list[Effect]:
-        """End a job whose work was done outside its script."""
-        if self.leads:
-            self._end(JobState.COMPLETED, events.Completed(at=self.elapsed(now)))
-        return self._take_effects()
-
     def hold(self, reason: str, now: float) -> list[Effect]:
-        """Stop such a job until its submitter continues it."""
+        """Stop a job until its submitter continues it."""
         if self.leads:
             self.failure = Failure(reason)
             self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=self.failure))

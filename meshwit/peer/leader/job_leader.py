@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -196,6 +197,12 @@ class JobLeader(Leader):
             self._answer(path, Answer())
         self._dispatcher.tick(now)
         self._reporter.tick(self._dispatcher.steps.values(), now)
+        return self._after(now)
+
+    def end_waits(self, now: float) -> list[Effect]:
+        """Continue the script after the work for which an `ENDLESS_WAIT_MS` stands."""
+        for path in self._waits.take_due(math.inf):
+            self._answer(path, Answer())
         return self._after(now)
 
     def next_deadline(self) -> float | None:
@@ -472,7 +479,8 @@ class JobLeader(Leader):
 
     def _begin_wait(self, command: SleepCommand, now: float) -> None:
         at = self.elapsed(now)
-        self._waits.begin(command.path, self._started + self._answers.end_of_wait(command, at), next(self._numbers))
+        end = math.inf if command.duration_ms == events.ENDLESS_WAIT_MS else self._answers.end_of_wait(command, at)
+        self._waits.begin(command.path, self._started + end, next(self._numbers))
         if command.text or command.duration_ms >= 1000:
             self._notify(events.Waited(at=at, duration_ms=command.duration_ms, text=command.text))
 
@@ -522,7 +530,7 @@ class ScriptWaits:
 
     def next_end(self) -> float | None:
         """Time at which the next wait ends."""
-        return self._ends[0][0] if self._ends else None
+        return self._ends[0][0] if self._ends and self._ends[0][0] < math.inf else None
 
     def clear(self) -> None:
         """Drop all."""

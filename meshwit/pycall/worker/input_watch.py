@@ -71,15 +71,19 @@ class InputWatch:
             native_files.install()
         sys.addaudithook(self._audit)
         environ: Any = os._Environ
-        lookup = environ.__getitem__
+        lookup, iterate = environ.__getitem__, environ.__iter__
 
         def read_variable(variables: object, name: str | bytes) -> Any:
-            is_ours = str(sys._getframe(1).f_globals.get("__name__")).startswith("meshwit.peer.")
-            if self._is_active and not is_ours and not describes_device(os.fsdecode(name)):
+            if self._is_active and not describes_device(os.fsdecode(name)):
                 self._read[InputKind.VARIABLE, os.fsdecode(name)] = ABSENT
             return lookup(variables, name)
 
-        environ.__getitem__ = read_variable
+        def list_variables(variables: object) -> Any:
+            if self._is_active:
+                self._read[InputKind.VARIABLE, ""] = ABSENT
+            return iterate(variables)
+
+        environ.__getitem__, environ.__iter__ = read_variable, list_variables
 
     def pause(self) -> None:
         """Observe nothing until the next call."""

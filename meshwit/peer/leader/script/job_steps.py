@@ -23,6 +23,7 @@ from meshwit.peer.leader.script.command_results import CommandResults
 from meshwit.peer.leader.script.hold_reasons import SKIPPED
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
@@ -98,7 +99,7 @@ class JobSteps:
         eligible = self._dispatcher.eligible(step, activities)
         if not (eligible or step.ended or self._dispatcher.able_clusters(step, activities)):
             workers = self._dispatcher.workers.values()
-            if not step.parks_failures:
+            if not self._may_park(step):
                 return self._failed(
                     step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
                 )
@@ -111,6 +112,10 @@ class JobSteps:
         self._dispatcher.open(step, activities, eligible, now)
         self._pace(step, now)  # now for the slots of its workers
         return self._end(step, now) if step.ended else None
+
+    def _may_park(self, step: StepRun) -> bool:
+        """Whether items that no device here can run wait for the submitter's."""
+        return step.parks_failures or self._dispatcher.caller is CallerPresence.ABSENT
 
     def _pace(self, step: StepRun, now: float) -> None:
         if step.gate is None or step.ended:
@@ -220,7 +225,7 @@ class JobSteps:
     def _fail_if_hopeless(self, step: StepRun) -> StepAnswer | None:
         if step.ended or not (reason := self._dispatcher.why_hopeless(step)):
             return None
-        if step.parks_failures:
+        if self._may_park(step):
             step.park_rest()
             return None
         self.close(step, cancel=True)

@@ -265,9 +265,6 @@ class Dispatcher:
         if step.settings.once and peer not in step.begun_on and peer not in step.done_by:
             self._reclaim(step, peer, step.held_by(peer), now)
         self._leave(step, peer, now)
-        if self.caller is CallerPresence.ABSENT and not step.workers:
-            step.parked |= dict.fromkeys(waiting := list(step.scheduler.ledger.free()), f"found no device: {reason}")
-            self.carry_out(step, step.scheduler.set_aside(waiting, now), now)
         return True
 
     def dismiss(self, step: StepRun, peer: PeerId, reason: str, now: float) -> None:
