@@ -14,6 +14,7 @@ from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.programs.hosts import Shell
 
 OPTIONS = ("--slots", "1")
+TOMORROW = '--at "$(date -d +1day "+%F %T")"'
 ENDED = ("completed", "failed", "cancelled")
 
 
@@ -66,7 +67,7 @@ class LaptopMesh:
             return view if view and is_reached(view) else None
 
         try:
-            return wait_for(look, f"job {job}", *self.devices, patience_s=180)
+            return wait_for(look, f"job {job}", *self.devices, patience_s=120)
         except AssertionError as error:
             raise AssertionError(f"{seen[0]}: {error}") from None
 

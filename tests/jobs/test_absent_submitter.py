@@ -8,13 +8,12 @@ import signal
 import pytest
 
 from tests.jobs.job_kinds import read_files
-from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
+from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.long
-TOMORROW = '--at "$(date -d +1day "+%F %T")"'
 
 
 @pytest.fixture(scope="module")

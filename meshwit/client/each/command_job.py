@@ -27,6 +27,7 @@ from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.saved_commands import CommandFolder, SavedCommand
 from meshwit.client.each.study_inputs import grid_sources, named_values, table_source
 from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.client.streams import Stream
 from meshwit.model.display_text import count_text, list_some
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.programs.caller_folder import CallerFolder, CommandOptions
@@ -193,9 +194,10 @@ class CommandJob:
     ) -> None:
         """Run the commands, and print a summary. Raises as `Runner.run`."""
         began, self._home = time.monotonic(), streams.home
-        slots = streams.stream(at_home=options.in_place).slots
+        main = streams.stream(at_home=options.in_place)
+        slots = main.slots
         jobs = parse_jobs(self.jobs, slots)
-        runs = self._list_for(streams, jobs or slots)
+        runs = self._list_for(streams, main, jobs or slots)
         if halting.needs_total or (self._resumes and self.given.total is not None):
             runs = list(runs)
         total = len(runs) if isinstance(runs, list) else self.given.total
@@ -235,7 +237,7 @@ class CommandJob:
                 "The files are not affected. For exact output, leave out -u and --linebuffer"
             )
 
-    def _list_for(self, streams: RunStreams, slots: int) -> Iterable[RunInput]:
+    def _list_for(self, streams: RunStreams, main: Stream, slots: int) -> Iterable[RunInput]:
         """The runs. If the job is listed, they are also saved for `meshwit resume`."""
         if self._saved is not None:
             self._saved.claim()
@@ -245,7 +247,12 @@ class CommandJob:
             return runs
         self._saved = CommandFolder.create(streams.peer.folder, streams.job)
         self._saved.claim()
-        save = partial(self._saved.save, self.given.text, self.record_files)
+        saved = self._saved
+
+        def save(listed: list[RunInput]) -> None:
+            saved.save(self.given.text, self.record_files, listed)
+            main.report(total=len(listed))
+
         return ReadAhead(runs, PIPED_RUNS_MAX if total is None else total, save)
 
     def _open_table(self, study: Study) -> GrowingTable:

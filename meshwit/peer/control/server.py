@@ -93,6 +93,7 @@ class _Resume(msgspec.Struct):
 
 class _OnEnd(msgspec.Struct):
     tell: str
+    folder: str = ""
 
 
 class _Rest(msgspec.Struct, frozen=True):
@@ -311,7 +312,9 @@ class ControlServer:
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
                 job_route("surroundings", CallerEnvironment, JobsApi.set_environment, set_environment),
                 job_route("resume", _Resume, resume_job, resume),
-                job_route("on-end", _OnEnd, JobNotifier.add, lambda job, asked: ends.add(job, asked.tell)),
+                job_route(
+                    "on-end", _OnEnd, JobNotifier.add, lambda job, asked: ends.add(job, asked.tell, asked.folder)
+                ),
                 job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job)),
                 WebSocketRoute("/v1/jobs/run", JobSocket(jobs, self.limits, self._cut_connection, ends.add)),
             ]

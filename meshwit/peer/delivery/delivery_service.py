@@ -29,6 +29,7 @@ from meshwit.model.records import Record
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.bulletin.replica import payload_of
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.held_jobs import HeldJobs
 from meshwit.peer.delivery.job_folders import JobFolders
 from meshwit.peer.delivery.messages import (
     FOLDER,
@@ -97,6 +98,7 @@ class DeliveryService:
         self.private = PrivatePartStore(engine, profile)
         self.sending = InputSending(engine, self.private)
         self.feed = RecordFeed(engine)
+        self.held = HeldJobs(engine)
         self.folders = engine.replicated.folders = JobFolders(engine, self)
         self._engine, self._bulletin, self._home, self._profile = engine, bulletin, home, profile
         self._replication = engine.replicated.replication
@@ -172,12 +174,16 @@ class DeliveryService:
             pending.problem = one_line(receipt.problem, 400)
         if not receipt.problem and receipt.epoch > self._find_delivered_epoch(job, self._engine.me):
             write_state(self.folder_of(job) / _RECEIPT_FILE, receipt)
+            self.held.awaited.discard(job)
             self._post(f"delivered:{job}", receipt.epoch)
         if pending is not None and not receipt.problem and receipt.epoch >= pending.epoch:
             del self._pending[job]
 
     async def run(self) -> None:
         """Start the deliveries that nobody works on, until cancelled. They end by themselves with this peer."""
+        await asyncio.gather(self.held.run(), self._start_deliveries())
+
+    async def _start_deliveries(self) -> None:
         while True:
             await self._has_work.wait()
             self._processes = [process for process in self._processes if process.poll() is None]
@@ -218,6 +224,8 @@ class DeliveryService:
         if due.submitter != engine.me or due.epoch <= self._find_delivered_epoch(due.job, engine.me):
             return
         own = read_state(self.folder_of(due.origin) / _TERMS_FILE, _OwnSubmission)
+        if own is not None and own.terms.is_private and due.job == due.origin:
+            self.held.awaited.add(due.job)
         if own is None or not own.terms.folder:
             return
         if due.job != due.origin and self.find_own_terms(due.job) is None:

@@ -68,6 +68,10 @@ class IncomingRecords:
 
         task.add_done_callback(finished)
 
+    def is_busy(self, job: str) -> bool:
+        """Whether records of a job are being stored, or their blobs fetched."""
+        return job in self._last
+
     async def specification(
         self, peer: PeerId, message: StandbyRequest, buffers: Sequence[Buffer]
     ) -> tuple[JobSpec, Versions]:

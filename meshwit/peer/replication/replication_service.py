@@ -53,6 +53,8 @@ from meshwit.peer.system.sleep_detection import SleepDetector
 
 GATHER_S: Final = 0.6
 """Wait before a job without a leader is resumed, so that other peers can send records that are missing here."""
+OFFERED_S: Final = 15.0
+"""A job with `DeliveryTerms` waits for all of those, until none has arrived for this long."""
 EXPIRE_EVERY_S: Final = 600.0
 
 
@@ -281,6 +283,27 @@ class ReplicationService:
         self._perform(self.core.gather(job))
         if any(peer != self.me for peer in self._linked()):
             await asyncio.sleep(GATHER_S)
+        progress, progressed_at = None, self._loop.time()
+        while self._lacks_offered(job) and self._loop.time() - progressed_at < OFFERED_S:
+            if self._incoming.is_busy(job) or progress != self.core.jobs[job].versions:
+                progress, progressed_at = dict(self.core.jobs[job].versions), self._loop.time()
+            await asyncio.sleep(GATHER_S)
+
+    def _lacks_offered(self, job: str) -> bool:
+        """Whether records are on their way that may have been delivered already, and so must not be overruled."""
+        spec, tracked = self.stored_jobs.specs.get(job), self.core.jobs.get(job)
+        if spec is None or spec.delivery is None or tracked is None or tracked.state is not FailoverState.GATHERING:
+            return False
+        expected = {tracked.term.log: 1} | (tracked.offered or {})
+        return any(count > tracked.versions.get(log, 0) for log, count in expected.items())
+
+    async def adopt(self, peer: PeerId, held: StandbyRequest, arguments: Sequence[Buffer]) -> None:
+        """Store a job that another peer holds for this one. Raises RecordsRefusedError."""
+        spec, versions = await self._incoming.specification(peer, held, arguments)
+        if spec.id not in self.stored_jobs.specs:
+            self.stored_jobs.add(spec)
+            self.core.restore(spec.id, versions, held.term, None, self._loop.time())
+            await self.gather(spec.id)
 
     async def replay(self, job: str) -> tuple[JobSpec, Sequence[Buffer], Replay]:
         """All that is stored of a job. Raises LookupError, StoreError and CodecError."""

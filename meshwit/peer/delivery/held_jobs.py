@@ -1,0 +1,62 @@
+"""Brings a job to its submitter if it has started while that was off, and now waits for it. Shell.
+
+Once it is stored there, it continues like any interrupted job.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from meshwit.model.ids import PeerId
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.engine import JobEngine
+from meshwit.peer.protocol.replication import StandbyRequest
+from meshwit.peer.replication.incoming_records import RecordsRefusedError
+from meshwit.peer.replication.records import encode_spec
+from meshwit.peer.replication.store.job_store import StoreError
+
+ASK_EVERY_S: Final = 3.0
+_ANSWER_S: Final = 120.0
+
+
+class HeldJobs:
+    """For one peer, as a submitter and as a holder.
+
+    Attributes:
+        awaited: the private jobs of this device that have started elsewhere, and are not delivered.
+    """
+
+    def __init__(self, engine: JobEngine) -> None:
+        assert engine.replicated is not None
+        self.awaited: set[str] = set()
+        self._engine, self._replication = engine, engine.replicated.replication
+        engine.services.calls.serve("held-job", str, self._answer)
+
+    async def run(self) -> None:
+        """Ask the owner's devices for the awaited jobs, until cancelled."""
+        engine = self._engine
+        while True:
+            await asyncio.sleep(ASK_EVERY_S)
+            self.awaited -= self._replication.stored_jobs.specs.keys()
+            for job in list(self.awaited):
+                for peer in filter(engine.mesh.is_own, engine.linked_peers()):
+                    with contextlib.suppress(PeerError, RecordsRefusedError):
+                        await self._fetch(job, peer)
+                        break
+
+    async def _fetch(self, job: str, holder: PeerId) -> None:
+        form = tuple[StandbyRequest, list[bytes]]
+        request, arguments = await self._engine.services.calls.call(holder, "held-job", job, form, _ANSWER_S)
+        if request.job == job and job not in self._replication.stored_jobs.specs:
+            await self._replication.adopt(holder, request, arguments)
+
+    async def _answer(self, peer: PeerId, job: str) -> tuple[StandbyRequest, list[bytes]]:
+        term = self._replication.term(job)
+        with contextlib.suppress(LookupError, StoreError):
+            if term is not None and self._engine.services.known_jobs.is_held(job):
+                spec, arguments = await self._replication.stored_jobs.specification(job)
+                if spec.submitter == peer:
+                    return StandbyRequest(job, term, encode_spec(spec)), list(map(bytes, arguments))
+        raise PeerError("that device holds no such job of yours")
