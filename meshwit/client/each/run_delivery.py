@@ -71,7 +71,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
 def report(job: RecordedJob, *, as_json: bool) -> int:
     """See `KindDelivery`."""
     details = job.read_details(EachDetails)
-    recorded = {run.item: run for change_set in read_sets(job) if (run := change_set.run) and not run.is_retried}
+    recorded = {last.item: last for change_set in read_sets(job) if (last := change_set.run) and not last.is_retried}
     printer = _make_printer(job, details, JsonPrinter if as_json else RunPrinter)
     for run in (ended := _list_ended(job, details, recorded)):
         printer.add(run)

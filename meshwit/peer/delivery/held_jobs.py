@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PeerError
@@ -19,6 +19,11 @@ from meshwit.peer.replication.store.job_store import StoreError
 
 ASK_EVERY_S: Final = 3.0
 _ANSWER_S: Final = 120.0
+
+
+class _HeldJob(NamedTuple):
+    request: StandbyRequest
+    arguments: list[bytes]
 
 
 class HeldJobs:
@@ -47,16 +52,15 @@ class HeldJobs:
                         break
 
     async def _fetch(self, job: str, holder: PeerId) -> None:
-        form = tuple[StandbyRequest, list[bytes]]
-        request, arguments = await self._engine.services.calls.call(holder, "held-job", job, form, _ANSWER_S)
+        request, arguments = await self._engine.services.calls.call(holder, "held-job", job, _HeldJob, _ANSWER_S)
         if request.job == job and job not in self._replication.stored_jobs.specs:
             await self._replication.adopt(holder, request, arguments)
 
-    async def _answer(self, peer: PeerId, job: str) -> tuple[StandbyRequest, list[bytes]]:
+    async def _answer(self, peer: PeerId, job: str) -> _HeldJob:
         term = self._replication.term(job)
         with contextlib.suppress(LookupError, StoreError):
             if term is not None and self._engine.services.known_jobs.is_held(job):
                 spec, arguments = await self._replication.stored_jobs.specification(job)
                 if spec.submitter == peer:
-                    return StandbyRequest(job, term, encode_spec(spec)), list(map(bytes, arguments))
+                    return _HeldJob(StandbyRequest(job, term, encode_spec(spec)), list(map(bytes, arguments)))
         raise PeerError("that device holds no such job of yours")

@@ -295,6 +295,9 @@ class QueuedJobs(JobRequests):
                 await self._check_guest_limit(view.guest, job)
             if view is not None and await self._remote_resume.forward(job, view.submitter_id, again, items):
                 return job
+        if ticket is not None and await self._is_better_at_home(job):
+            await self._remote_resume.forward(job, ticket.device, again, items)
+            return job
         if ticket is not None and self._is_guest(ticket.guest):
             async with self._guest_turn:
                 await self._check_guest_limit(ticket.guest, job)
@@ -306,6 +309,14 @@ class QueuedJobs(JobRequests):
             raise PeerError("a repeating job starts only at its times", "to run it now, submit it without --every")
         await self._amend(job, plan.ticket, "start", {"start_now": True})
         return job
+
+    async def _is_better_at_home(self, job: str) -> bool:
+        """Whether a job with a folder can be resumed by its submitter, whose files may have been corrected."""
+        assert self.engine.replicated is not None
+        spec = self.engine.replicated.replication.stored_jobs.specs.get(job)
+        if spec is None or not spec.has_folder or spec.submitter == self.engine.me:
+            return False
+        return spec.submitter in await self.deliveries.feed.list_holders(job)
 
     async def _resume_for_peer(self, call: ResumeCall) -> None:
         assert self.engine.replicated is not None
