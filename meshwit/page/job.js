@@ -60,7 +60,14 @@ export function job(redraw, shared, id, place) {
   const began = () => (LIVES.includes(view.state) ? now() - view.elapsed_s : view.started);
   const printed = output(redraw, id, names);
   const listed = items(redraw, id, () => view);
-  const lanes = timeline(redraw, id, began, () => view !== null && ENDS.includes(view.state), attempts, names);
+  const lanes = timeline(
+    redraw,
+    id,
+    began,
+    () => view !== null && ENDS.includes(view.state) && view.elapsed_s,
+    attempts,
+    names,
+  );
 
   const look = async () => {
     const found = await ask('find', { like: id });
@@ -193,7 +200,9 @@ export function job(redraw, shared, id, place) {
     if (waitingText(view)) return `${waitingText(view)}.`;
     const earlier = view.done - Object.values(view.peers).reduce((sum, each) => sum + each, 0);
     const by = doers(
-      story.idle && earlier > 0 ? { ...view.peers, 'before resuming': earlier } : view.peers,
+      earlier > (story.idle ? 0 : view.failed) && !view.program
+        ? { ...view.peers, 'before resuming': earlier }
+        : view.peers,
       nounOf(view),
     );
     const took = duration(view.elapsed_s - story.idle);

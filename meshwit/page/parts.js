@@ -140,6 +140,7 @@ export const isOverdue = (job) => job.state === 'scheduled' && job.waiting.inclu
 /** Where the results of an ended job are; '' once they have arrived. */
 export function deliveryText(job) {
   if (job.is_arriving) return 'The results are arriving on this device';
+  if (job.undelivered && job.kind === 'map') return 'The results are kept until they are fetched';
   return job.undelivered ? `The results have not reached ${job.submitter} yet, and are kept until they do` : '';
 }
 

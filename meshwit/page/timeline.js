@@ -16,15 +16,16 @@ const DARK = matchMedia('(prefers-color-scheme: dark)');
 const KINDS = ['done', 'failed', 'another attempt was quicker'];
 
 /**
- * `began` returns the job's start time, in seconds since 1970. `attempts` is filled by activity and item. `job` has
- * `hasTimeline()`, and the names `noun()`, `item(index)` and `activity(name)`, which may be ''.
+ * `began` returns the job's start time, in seconds since 1970. `endOf` returns its duration once it has ended.
+ * `attempts` is filled by activity and item.
+ * `job` has `hasTimeline()`, and the names `noun()`, `item(index)` and `activity(name)`, which may be ''.
  */
-export function timeline(redraw, id, began, isOver, attempts, job) {
+export function timeline(redraw, id, began, endOf, attempts, job) {
   let view = null;
   let part = null;
   let asked = 0;
   let isDragged = null;
-  let isWhole = false;
+  let loadedEnd = false;
 
   async function look() {
     const [begin, end] = part ?? [0, 0];
@@ -53,12 +54,12 @@ export function timeline(redraw, id, began, isOver, attempts, job) {
         });
     redraw();
   }
-  DARK.onchange = redraw;
+  DARK.onchange = window.onresize = redraw;
   const stop = every(2000, async () => {
-    const over = isOver();
-    if ((isWhole && over) || !job.hasTimeline()) return;
+    const over = endOf();
+    if ((over && over === loadedEnd) || !job.hasTimeline()) return;
     await look();
-    isWhole = over;
+    loadedEnd = over;
   });
 
   const canvas = () => document.getElementById('lanes');

@@ -223,6 +223,7 @@ async def running_parts(
                 *upload_routes(jobs, engine.blobs),
                 *delivery_routes(deliveries, scheduled),
                 *python_jobs.routes,
+                parts.health.route,
                 *exchange.routes,
             ],
             usage=monitor.usage,

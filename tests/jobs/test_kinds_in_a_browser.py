@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import sys
 import time
 from pathlib import Path
@@ -18,7 +19,7 @@ from tests.programs.hosts import Shell
 
 __all__ = ["real_blender"]
 pytestmark = pytest.mark.long
-PATIENCE = {"timeout": 90_000}
+PATIENCE = {"timeout": 60_000}
 INTERNAL = re.compile(
     r"Program\.(Execute|RunInput)|(Python|Render)\.[A-Z]|line 0|runs_code|answers_calls|<blob|undefined|\bnull\b|NaN"
 )
@@ -88,6 +89,7 @@ class Visit:
     def look(self, name):
         for width in (390, 1100):
             self.page.set_viewport_size({"width": width, "height": 700})
+            self.page.evaluate("() => new Promise((done) => { scrollTo(0, 0); setTimeout(done, 150); })")
             self.page.screenshot(path=self.pictures / f"{self.kind}-{name}-{width}.png", full_page=True)
             assert self.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
         text = self.page.locator("main").text_content()
@@ -132,7 +134,9 @@ def test_a_stored_job(studio, kind, tmp_path):
     visit.row.get_by_role("button", name="Requeue").click()
     expect(visit.page.locator(".lead")).to_have_text(re.compile("^Completed(?!.*failed)"), **PATIENCE)
     expect(visit.page.get_by_text("have not reached")).to_have_count(0, **PATIENCE)
+    expect(visit.rows.filter(has_text="skipped")).to_have_count(0, **PATIENCE)
     visit.look("complete")
+    shutil.rmtree(visit.shell.folder / "out", ignore_errors=True)
     visit.submit(f"{kind}-large", at=later, requires="cpu.cores >= 4096")
     visit.page.get_by_role("button", name="Start now").click()
     expect(visit.page.locator(".lead")).to_contain_text(re.compile("Failed.*4096"), **PATIENCE)
@@ -150,3 +154,14 @@ def test_an_attached_job(studio, kind, tmp_path):
     visit.await_state("completed")
     expect(visit.rows.filter(has_text="done")).to_have_count(4, **PATIENCE)
     visit.look("complete")
+
+
+def test_a_device_is_drained(studio, tmp_path):
+    visit = Visit(studio, "devices", tmp_path)
+    visit.go("devices", "Drain")
+    card = visit.page.locator(".devices > li").filter(has_text="d0")
+    card.get_by_role("button", name="Drain").click()
+    expect(card).to_contain_text(re.compile("Not taking work.*is drained"), **PATIENCE)
+    visit.look("drained")
+    card.get_by_role("button", name="Return to service").click()
+    expect(card).to_contain_text("Idle", **PATIENCE)

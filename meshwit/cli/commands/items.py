@@ -87,7 +87,8 @@ def items(
 
 def _show_page(page: ItemPage, noun: str) -> None:
     headers = ("step", noun, "state", "device", "time", "exit", "input", "error")
-    rows = [_cells(item, has_steps=page.steps > 1) for item in page.items]
+    has_steps = page.steps > 1 or len({item.step for item in page.items}) > 1
+    rows = [_cells(item, has_steps=has_steps) for item in page.items]
     if used := [column for column in range(len(headers)) if any(row[column] for row in rows)]:
         names, *cells = ([row[column] for column in used] for row in (headers, *rows))
         numeric = [name for name in names if name in ("step", noun, "time", "exit")]

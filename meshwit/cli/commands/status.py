@@ -50,7 +50,8 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
     yield "queue", waiting_text(job.waiting, job.starts_at)
     if job.undelivered:
-        kept = f"not delivered to {job.submitter} yet, and kept until then; to fetch them: meshwit result {job.id}"
+        due = "fetched" if job.kind == "map" else f"delivered to {job.submitter}"
+        kept = f"not {due} yet, and kept until then; to fetch them: meshwit result {job.id}"
         yield "results", "arriving on this device" if job.is_arriving else kept
     yield "note" if job.undelivered else "schedule", one_line(job.note, 400)
     yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""

@@ -117,11 +117,11 @@ class LocalItems:
         return [running for running in self._services.leader_service.jobs if running.id in ids]
 
     async def _find_stored(self, job: str) -> bytes:
+        if (ended := self._known.running(job)) and isinstance(ended.leader, LeaderProxy):
+            return ended.leader.counted.items  # the store may still have an earlier end
         if (replicated := self._services.replicated) is not None:
             with contextlib.suppress(LookupError, _job_store.StoreError):
                 return (await replicated.replication.remembered.account(job)).items
-        if (ended := self._known.running(job)) and isinstance(ended.leader, LeaderProxy):  # its end is not stored yet
-            return ended.leader.counted.items
         raise PeerError(f"that device does not lead the job {job}")
 
     async def _inspect(self, job: str, method: Callable[..., T], *arguments: Any) -> T:

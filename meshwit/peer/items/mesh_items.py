@@ -76,6 +76,9 @@ class MeshItems:
             raise PeerError(f"{name} has already ended", "it can be requeued once the job has ended")
         if not item.step:
             raise PeerError("a single call cannot be repeated alone", f"to retry what failed: meshwit resume {job}")
+        if (item.state == "done" or item.exit_code) and (await self.list_items(job, ItemQuery(limit=0))).steps > 1:
+            hint = f"those of its largest step can: meshwit resume {job} --items N"
+            raise PeerError("the job has several steps, so a finished item cannot be chosen by its step", hint)
         await self._jobs.resume(job, None, [item.index])
         return f"{name} starts again"
 

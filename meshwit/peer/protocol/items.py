@@ -60,7 +60,7 @@ class ItemPage(msgspec.Struct, frozen=True):
     Attributes:
         counts: the items that can be listed, by state.
         unlisted: further ended items, of which no details are kept.
-        steps: the number of steps that have items.
+        steps: the number of Grid steps or maps so far.
     """
 
     items: list[ItemView] = []
@@ -105,6 +105,7 @@ class ItemRecord(msgspec.Struct, frozen=True, array_like=True):
 
     rows: list[tuple[ItemView, str]] = []
     unlisted: int = 0
+    steps: int = 0
 
 
 def item_noun(kind: str) -> str:

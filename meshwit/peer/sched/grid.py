@@ -154,6 +154,10 @@ class GridScheduler:
         """Treat the items as having side effects from now on."""
         self._stragglers.has_side_effects = True
 
+    def await_overdue(self) -> None:
+        """Do not duplicate an item merely because it is overdue."""
+        self._stragglers.duplicates_overdue = False
+
     def generous_task_s(self, peer: PeerId) -> float:
         """A duration that a task rarely exceeds on a peer, or else on the fastest one; 0 before any has ended."""
         holders = [self._holders[peer]] if peer in self._holders else self._holders.values()

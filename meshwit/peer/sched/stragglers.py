@@ -53,6 +53,7 @@ class Stragglers:
         longest_s: the duration of the longest finished task.
         pairs: the second runs that count as waste, by number.
         once: nothing runs a second time: no duplicates, no moving, and items of a lost peer are set aside.
+        duplicates_overdue: False keeps overdue tasks within the limit on waste too.
         has_side_effects: only the items of a lost peer run a second time.
     """
 
@@ -60,6 +61,7 @@ class Stragglers:
         self, forecast: Forecast, ledger: StepLedger, *, once: bool = False, has_side_effects: bool = False
     ) -> None:
         self.once, self.has_side_effects = once, has_side_effects
+        self.duplicates_overdue = True
         self._forecast = forecast
         self._ledger = ledger
         self.wasted = 0.0
@@ -185,7 +187,7 @@ class Stragglers:
         moving += batch.left * forecast.config.send_s
         sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
         # A lender that stalls must keep its item until the verifier has noticed, and leaves it out.
-        is_overdue = self.is_overdue(batch, now) and not is_outsider(batch.owner.peer)
+        is_overdue = self.duplicates_overdue and self.is_overdue(batch, now) and not is_outsider(batch.owner.peer)
         if not is_overdue and sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
             return []
         room = self._bound() - self.wasted - self.at_stake(now)

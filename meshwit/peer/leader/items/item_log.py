@@ -182,7 +182,7 @@ class ItemLog:
         for items in self._open.values():
             self._catch_up(items)
         rows = [*(found.view for found in self.list_running(now)), *self._failed.values(), *self._done.values()]
-        steps = len({view.step for view in rows})
+        steps = max([self._place, *(view.step for view in rows)])
         rows = [view for view in rows if query.step in (None, view.step)]
         counts = Counter[str](view.state for view in rows)
         counts["waiting"] = self._count_unsettled(query.step) - counts["running"]
@@ -244,7 +244,7 @@ class ItemLog:
             tail = self._tails.get(key, "") if room > 0 else ""
             room -= len(tail)
             rows.append((view, tail))
-        record = ItemRecord(rows, self._unlisted + len(self._failed) + len(self._done) - len(rows))
+        record = ItemRecord(rows, self._unlisted + len(self._failed) + len(self._done) - len(rows), self._place)
         return zlib.compress(msgspec.msgpack.encode(record), 1) if rows else b""
 
     @classmethod
@@ -253,7 +253,7 @@ class ItemLog:
         log = cls()
         with contextlib.suppress(zlib.error, msgspec.MsgspecError, UnicodeDecodeError):
             record = msgspec.msgpack.decode(zlib.decompressobj().decompress(packed, _RECORD_BYTES_MAX), type=ItemRecord)
-            log._unlisted = record.unlisted
+            log._unlisted, log._place = record.unlisted, record.steps
             for view, tail in record.rows:
                 log._add(view)
                 log._tails[view.step, view.number] = tail

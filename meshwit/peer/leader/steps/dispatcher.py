@@ -183,6 +183,8 @@ class Dispatcher:
         if self.caller is CallerPresence.PRESENT:  # calls may write files
             step.scheduler.forbid_duplicates()
         self.on_open(step)
+        if any(activity.name.startswith("Python.") for activity in activities):
+            step.scheduler.await_overdue()  # its calls may be of unrelated functions, and may have any effect
         if step.fault is None:
             for worker in workers:
                 self._join(step, worker, now)
