@@ -36,12 +36,16 @@ export function byFrame(labels, files, about) {
 
 /** The table below a page of tiles. */
 export const frameTable = (places, download, about) =>
-  table(
-    'Frame table',
-    ['Frame', 'File', 'Device', 'Time', 'Log', 'Actions'],
-    places.map((frame) => {
-      const { device, seconds, log, again } = about(frame);
-      const lines = log ? h('details', null, h('summary', null, 'Log'), h('pre', null, log)) : null;
-      return [frame, frame, download(frame), device, device ? duration(seconds) : '', lines, again];
-    }),
+  h(
+    'div.stacked',
+    { key: 'frame table' },
+    table(
+      'Frame table',
+      ['Frame', 'File', 'Device', 'Time', 'Log', 'Actions'],
+      places.map((frame) => {
+        const { device, seconds, log, again } = about(frame);
+        const lines = log ? h('details', null, h('summary', null, 'Log'), h('pre', null, log)) : null;
+        return [frame, frame, download(frame), device, device ? duration(seconds) : '', lines, again];
+      }),
+    ),
   );

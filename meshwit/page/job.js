@@ -73,7 +73,9 @@ export function job(redraw, shared, id, place) {
     const found = await ask('find', { like: id });
     const before = view;
     view = found.find((each) => each.id === id) ?? view;
-    if (before && ENDS.includes(before.state) && Math.abs(before.elapsed_s - view.elapsed_s) > 0.2) forget();
+    const hasChanged = () =>
+      before.state !== view.state || before.failed !== view.failed || Math.abs(before.elapsed_s - view.elapsed_s) > 0.2;
+    if (before && ENDS.includes(before.state) && hasChanged()) forget();
     isMissing = view === null;
     redraw();
     if (!view) return;

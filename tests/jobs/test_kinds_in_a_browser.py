@@ -135,6 +135,8 @@ def test_a_stored_job(studio, kind, tmp_path):
     expect(visit.page.locator(".lead")).to_have_text(re.compile("^Completed(?!.*failed)"), **PATIENCE)
     expect(visit.page.get_by_text("have not reached")).to_have_count(0, **PATIENCE)
     expect(visit.rows.filter(has_text="skipped")).to_have_count(0, **PATIENCE)
+    if kind == "render":
+        expect(visit.page.get_by_role("link", name="Save 0103.png")).to_be_visible(**PATIENCE)
     visit.look("complete")
     shutil.rmtree(visit.shell.folder / "out", ignore_errors=True)
     visit.submit(f"{kind}-large", at=later, requires="cpu.cores >= 4096")

@@ -23,6 +23,7 @@ from meshwit.lang.value_sizes import NO_SIZE
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_pattern
 from meshwit.model.ids import PeerId
+from meshwit.model.input_text import shown_part
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.time_left import TimeLeft
 from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
@@ -456,8 +457,7 @@ class StepRun:
 
     def item_text(self, number: int) -> str:
         """An item, shortened for messages."""
-        item = self.items[number]
-        return short_text(item[0] if self.activity == "Program.RunInput" and isinstance(item, list) else item, 60)
+        return short_text(shown_part(self.items[number]), 60)
 
     def failure(self, number: int, fault: TaskFault, peer: str) -> Failure:
         """Build the failure of an item, with all that is known of it."""
