@@ -7,6 +7,7 @@ import signal
 
 import pytest
 
+from tests.file_view.user_hosts import adopt
 from tests.jobs.job_kinds import read_files
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.mesh.devices import wait_for
@@ -156,3 +157,20 @@ def test_an_attached_job_is_resumed_without_a_job_log(mesh, start):
     shell(f"cd /; meshwit resume {job}")
     assert read_files(shell.folder) == {"log": sorted(b"kept %d" % n for n in range(1, 13))}
     assert [mesh.laptop.job(job)[field] for field in ("state", "done", "total")] == ["completed", 12, 12]
+
+
+def test_attack_another_persons_device_gets_no_folder_and_no_variables(mesh):
+    shell = mesh.shell()
+    mesh.box.tell("mine", "--end")
+    try:
+        wait_for(lambda: not mesh.laptop.peers()["d1"]["own"], "two owners")
+        shell("echo 5a4b3c-private > notes")
+        line = "TOKEN=5a4b3c-private each --detach {} 'sleep 3; cp {{}} copy' ::: notes"
+        now, later = shell(line.format("")), shell(line.format(TOMORROW))
+        assert "d1: is not marked as yours" in later.stderr and "keep this device on" in later.stderr
+        mesh.wait_for_delivery(job := now.stdout.strip())
+        assert mesh.shell_on_box()(f"meshwit result {job} --out taken", None).returncode
+        files = (file for file in mesh.box.folder.rglob("*") if file.is_file())
+        assert not [file for file in files if b"5a4b3c-private" in file.read_bytes()]
+    finally:
+        adopt(mesh.laptop, mesh.box)

@@ -1,0 +1,130 @@
+"""A folder is sent ahead, changed elsewhere and delivered."""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+
+import pytest
+
+from meshwit.files.received_files import UnsentPathError
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.plugins.context import Context
+from meshwit.plugins.file_access.patterns import matching_files
+from meshwit.workspace.ahead.arrival import FolderArrival, export_changes
+from meshwit.workspace.ahead.change_log import ChangeLog, LogReader
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, RecordedRun
+from meshwit.workspace.ahead.manifest import FolderManifest, ManifestSurvey, store_manifest
+from meshwit.workspace.ahead.stand_in import lay_out
+from meshwit.workspace.destination import Destination
+from meshwit.workspace.entries import EntryKind, PathEntry
+
+NAMES = ["a", "b", "c", "sub/d", "sub/e", "new/deep/f"]
+
+
+class Job:
+    def __init__(self, base):
+        self.base, self.home, self.store = base, base / "home", BlobStore(base / "blobs")
+        self.home.mkdir()
+
+    def send(self, *named, room=10**9):
+        described = FolderManifest(os.fsencode(self.home.as_posix()), list(named))
+        self.survey = ManifestSurvey(described, self.store, [], room)
+        self.first = ChangeSet(base=store_manifest(self.survey.take(), self.store))
+        return lay_out(self.fold([]), self.base / "away", self.store, with_software=False).folder
+
+    def fold(self, sets):
+        state = FolderState(self.store)
+        for change_set in (self.first, *sets):
+            state.add(change_set)
+        return state
+
+    def deliver(self, sets):
+        log = ChangeLog(self.base / "home.log", self.home, self.store)
+        destination = Destination(self.home, self.store, "job")
+        arrival = FolderArrival(log, destination, self.store, lambda _: None, may_reject=True)
+        for change_set in (self.first, *sets):
+            arrival.add(change_set)
+
+
+@pytest.fixture
+def job(tmp_path, monkeypatch):
+    monkeypatch.setenv("MESHWIT_HOME", str(tmp_path / "state"))
+    return Job(tmp_path.resolve())
+
+
+def write(file, data):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(data)
+
+
+def read_all(folder):
+    return {file.relative_to(folder).as_posix(): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
+def append(run, text):
+    return ChangeSet(changes={b"log": PathEntry(EntryKind.APPENDED, text, 0o644)}, run=RecordedRun(b"%d" % run, run))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_delivery_in_any_portions_gives_the_files_of_the_stand_in(job, seed):
+    chance = random.Random(seed)
+    for name in NAMES[:4]:
+        write(job.home / name, chance.randbytes(chance.choice([0, 10, 300_000])))
+    before, away = read_all(job.home), job.send()
+    assert read_all(away) == before
+    log = ChangeLog(job.base / "away.log", away, job.store)
+    for _ in range(12):
+        name, other = chance.sample(NAMES, 2)
+        if not (away / name).exists() or chance.random() < 0.4:
+            write(away / name, chance.randbytes(chance.choice([0, 10, 10_000])))
+        elif chance.random() < 0.5:
+            write(away / other, b"")
+            (away / name).replace(away / other)
+        else:
+            (away / name).unlink()
+        log.capture([name.encode(), other.encode()])
+    sets = [logged.change_set for logged in LogReader(log.file).read()]
+    for count in (chance.randrange(12), chance.randrange(12), 12, 12):
+        job.deliver(sets[:count])
+    assert read_all(job.home) == (expected := read_all(away))
+    (out := job.base / "out").mkdir()
+    assert export_changes(job.fold(sets), out, Destination(out, job.store, "job"), job.store, lambda _: None) == []
+    assert expected.items() - before.items() <= read_all(out).items() <= expected.items()
+
+
+def test_a_run_that_two_leaders_made_is_appended_once(job):
+    write(job.home / "log", b"old\n")
+    job.send()
+    job.deliver([append(1, b"one\n")])
+    with (job.base / "home.log").open("ab") as torn:
+        torn.write(b"\x40\0\0\0half an entry")
+    for _ in range(2):
+        job.deliver([append(2, b"two\n"), append(1, b"one\n")])
+    assert read_all(job.home) == {"log": b"old\none\ntwo\n"}
+
+
+def test_delivery_waits_for_a_missing_folder(job):
+    job.send()
+    shutil.move(job.home, job.base / "unplugged")
+    with pytest.raises(FileNotFoundError):
+        job.deliver([append(1, b"one\n")])
+    shutil.move(job.base / "unplugged", job.home)
+    job.deliver([append(1, b"one\n")])
+    assert read_all(job.home) == {"log": b"one\n"}
+
+
+def test_what_was_not_sent_is_unknown_and_never_absent(job):
+    for name, size in {"in/small": 10, "in/large": 5000, ".env": 1, "raw/x": 1}.items():
+        write(job.home / name, bytes(size))
+    write(job.home / ".meshwitignore", b"raw/\n")
+    context = Context(job.store, [job.send(b"in/*", room=1000)], job.base)
+    assert job.survey.left_out == {b"in/large": 5000}
+    assert matching_files(context, "in/*") == ["in/large", "in/small"]
+    assert context.resolve("in/small").read_bytes() == bytes(10) and not context.resolve("in/other").exists()
+    for path in ("in/large", ".env", "raw/x", "raw/y", "../beside", str(job.home / "in/small")):
+        with pytest.raises(UnsentPathError):
+            context.resolve(path)
+    with pytest.raises(UnsentPathError, match="raw"):
+        matching_files(context, "**/x")
