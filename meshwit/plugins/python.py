@@ -97,7 +97,7 @@ class Python(Controller):
         """Makes one call of a named `meshwit.map`. Scripts cannot use it."""
         if not (context.for_program and context.own):
             raise PermissionError("the modules and variables of the map's caller are not available")
-        _label, *pickles = call
+        _label, *pickles, _file = call
         has_returned, head, parts = self.CallPickled(context, *pickles)
         head, parts = with_short_head(head, parts, RECORDED_BYTES_MAX) if not parts else (head, parts)
         is_inline = [isinstance(part, Blob) or len(part) <= RECORDED_BYTES_MAX for part in parts]

@@ -155,6 +155,9 @@ def test_maps_continue_without_their_submitter(shell, hosts):
         def read(n):
             return n if n != 1 else os.path.exists("data.txt") and open("data.txt").read()
         first = meshwit.map(time.sleep, [2] * 8, detach=True)
+        def probe(path):
+            return __import__('ctypes').CDLL(None).access(path.encode(), 0)
+        meshwit.map(probe, ['data.txt'], name='native', after=first)
         meshwit.map(abs, [-1], name="at home", requires="home", after=first)
         print(json.dumps([meshwit.map(f, range(4), name=f.__name__, after=first).id for f in (measure, read)]))
     """
@@ -172,4 +175,4 @@ def test_maps_continue_without_their_submitter(shell, hosts):
         device.wait_until_up()
     wait_until_all_know(hosts[1])
     assert run(elsewhere(hosts), "print(json.dumps(meshwit.fetch('read')))") == [0, "mine", 2, 3]
-    assert run(shell, "print(meshwit.fetch('at home'))") == [1]
+    assert run(shell, "print(meshwit.fetch('at home') + meshwit.fetch('native'))") == [1, 0]

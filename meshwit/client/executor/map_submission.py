@@ -109,7 +109,8 @@ class MapSubmission:
         head, buffers = with_short_head(head, buffers, limit)
         parts = [self._store.put(buffer) if buffer.nbytes > limit else bytes(buffer) for buffer in buffers]
         self._inline_bytes += len(head) + sum(len(part) for part in parts if isinstance(part, bytes))
-        self._items.append((label, head, parts, self._code))
+        files = (path for path in arguments if isinstance(path, str | Path) and os.path.isfile(path))
+        self._items.append((label, head, parts, self._code, os.fsencode(next(files, ""))))
         self.calls.append(fingerprint_value(arguments))
 
     def _describe_program(self) -> list[object]:

@@ -84,6 +84,10 @@ def _canonical_pickler(base: Any) -> Any:
             kind = type(value)
             if kind is str:
                 return b"class" if value in class_ids else b"str " + value.encode(errors="surrogatepass")
+            if kind.__module__ == "torch.storage" and kind.__name__.endswith("Storage"):  # its pickle holds its address
+                torch, storage = sys.modules["torch"], getattr(value, "_untyped_storage", value)
+                data = torch.empty(0, dtype=torch.uint8).set_(storage.cpu()).numpy()
+                return ["storage", str(getattr(value, "dtype", "")), str(storage.device), data]
             if kind is CodeType:
                 return ["code", *_describe_code(value)]
             if kind in (set, frozenset) and all(map(_is_flat, value)):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
+import re
 import sys
 import threading
 import uuid
@@ -23,7 +24,7 @@ from meshwit.pycall.call_inputs import ABSENT, CallInput, CallTrace, InputKind, 
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
-from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, ForeignFiles, asks_for_itself
+from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, USES, ForeignFileError, ForeignFiles, asks_for_itself
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES
@@ -96,11 +97,13 @@ class InputWatch:
         """
 
         def call(item: Any) -> Any:
+            if is_caller_absent and (named := item[-1]):  # native code might miss this argument's file unnoticed
+                raise ForeignFileError(f"{USES} {named.decode(errors='replace')}")
             self._is_active, self._written, self._mentioned = True, set(), set()
             try:
                 outcome = function(item)
             except PickledError as error:
-                if is_caller_absent and isinstance(error.reason, OSError | ImportError | MissingPackageError):
+                if is_caller_absent and _may_be_local(error.reason):
                     raise error.reason from error.reason.__cause__
                 raise
             finally:
@@ -213,6 +216,12 @@ class InputWatch:
                 yield
         finally:
             self._busy.discard(threading.get_ident())
+
+
+def _may_be_local(error: BaseException) -> bool:
+    """Native libraries have their own exceptions for a missing file."""
+    mentions_file = re.search(r"(?i)\b(file|path|directory|open)", str(error))
+    return isinstance(error, OSError | ImportError | MissingPackageError) or bool(mentions_file)
 
 
 def _list_mentions(function: Any, arguments: tuple[Any, ...]) -> list[object]:

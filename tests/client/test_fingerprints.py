@@ -1,0 +1,70 @@
+"""What decides whether a named map reuses a result."""
+
+import os
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+
+from meshwit.pycall.call_inputs import CallInput, CallTrace, InputCheck, InputKind
+from meshwit.pycall.pickling.fingerprints import fingerprint_value
+
+SOURCE = """
+import enum, functools
+RATE = {"a": [1]}
+class Mode(enum.Enum):
+    FAST = 2
+class Model:
+    def weight(self, scale=3):
+        return scale
+@functools.cache
+def helper():
+    return 4
+def make(offset):
+    return lambda x, *, k=5: (RATE, Mode.FAST, Model().weight(), helper(), offset, x in {"p", "q", "r", "6"})
+function = functools.partial(make(7), k=8)
+"""
+
+
+def fingerprint_source(source, file="cell"):
+    exec(compile(source, file, "exec"), names := {"__name__": "__main__"})
+    return fingerprint_value(names["function"])
+
+
+@pytest.mark.parametrize("digit", "12345678")
+def test_each_part_of_a_function_counts(digit):
+    assert fingerprint_source(SOURCE.replace(digit, "9")) != fingerprint_source(SOURCE)
+
+
+def test_the_place_of_a_function_does_not_count():
+    assert fingerprint_source("\n\n# note" + SOURCE, "another cell") == fingerprint_source(SOURCE)
+
+
+def test_similar_arguments_differ():
+    table = np.arange(4).reshape(2, 2)
+    values = [1, 1.0, True, "1", b"1", b"str 1", (1,), [1], {1}, frozenset({1}), ["tuple", 1], 0.0, -0.0]
+    values += [table, table.T, table.ravel(), table.astype(float), {"a": 1, "b": 2}, {"b": 2, "a": 1}]
+    assert len({fingerprint_value((value,)) for value in values}) == len(values)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("module", "value"),
+    [("pandas", "DataFrame({'a': [N], 'b': ['x']})"), ("torch", "nn.ParameterList([torch.full((3,), N + 0.5)])")],
+)
+def test_data_has_one_fingerprint_in_all_processes(module, value):
+    pytest.importorskip(module)
+    code = f"import {module}, {fingerprint_value.__module__} as f\n{SOURCE}\nfor N in 1, 2: "
+    command = [sys.executable, "-c", f"{code}print(f.fingerprint_value((function, {module}.{value})).hex())"]
+    one, other = (subprocess.check_output(command, env=os.environ | {"PYTHONHASHSEED": n}).split() for n in "12")
+    assert one == other and one[0] != one[1]
+
+
+def test_a_result_depends_on_all_that_its_process_has_read():
+    same, changed = (CallInput(InputKind.CONTENT, name) for name in (b"same", b"changed"))
+    traces = [CallTrace("p", 1, [same]), CallTrace("p", 2, [changed]), CallTrace("p", 2), CallTrace("lost", 2, [same])]
+    check = InputCheck({}, same.__eq__)
+    for trace in traces:
+        check.add(trace)
+    assert list(map(check.is_valid, traces)) == [True, False, False, False]
