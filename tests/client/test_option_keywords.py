@@ -16,7 +16,7 @@ SCRIPT = "Job:Main() { Return(1); }"
         (lambda: meshwit.map(abs, [1], name="a", here=True), ValueError, "here"),
         (lambda: meshwit.map(abs, [1], memory="much"), ValueError, "much"),
         (lambda: meshwit.train("fit.py", borrow=True), TypeError, "borrow"),
-        (lambda: meshwit.each("echo", [1], at="22:00"), TypeError, "'at'"),
+        (lambda: meshwit.each("echo", [1], every="day"), TypeError, "every"),
         (lambda: meshwit.run(SCRIPT, detach=True), meshwit.ParameterError, "submit"),
         (lambda: meshwit.run(SCRIPT, here=True, retries=1), meshwit.PeerError, "retries"),
     ],

@@ -124,6 +124,18 @@ def test_failures_and_commands(shell):
 
 
 @pytest.mark.long
+def test_job_options_connect_each_and_maps(shell):
+    source = """
+        runs = meshwit.each("echo {} | tee {}.txt", ["a", "b"], detach=True)
+        texts = meshwit.map(lambda name: open(name + ".txt").read(), "ab", after=runs)
+        assert list(meshwit.map(abs, [-1], title="plain", priority=2, cores=1)) == [1]
+        assert ("plain", 2) in [(job.title, job.priority) for job in meshwit.jobs()]
+        print(json.dumps([texts.result(), [row["stdout"] for row in runs.result()]]))
+    """
+    assert run(shell, source) == [["a\n", "b\n"]] * 2
+
+
+@pytest.mark.long
 def test_many_items_large_values_and_none(shell):
     source = """
         import numpy

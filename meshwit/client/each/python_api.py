@@ -8,16 +8,19 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from meshwit.bench.durations import parse_duration
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import command_text, job_streams, portable
+from meshwit.client.each.detached_rows import EachJob, detach_runs
 from meshwit.client.each.inputs import InputSource, combine
 from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
 from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
 from meshwit.client.jobs.end_notice import notify_at_end
-from meshwit.client.jobs.option_keywords import UNATTENDED, read_job_options
+from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.file_view.support import resolve_local_paths
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
@@ -52,7 +55,7 @@ def each(
     keep_unchecked: bool = False,
     on_row: Callable[[dict[str, Any]], object] = lambda _: None,
     **resources: Any,
-) -> list[dict[str, Any]]:
+) -> Any:
     """Run a command for every combination of the inputs, on all devices, in the current directory.
 
     The arguments that are not listed here are the options of `meshwit each`.
@@ -64,11 +67,12 @@ def each(
         repeat: False for `--no-repeat`.
         retries: further tries of a failed run.
         on_row: called with the row of each run when it ends.
-        resources: the other job options, except those that detach or schedule.
+        resources: the other job options, except `every`.
 
     Returns:
         A row per run, in input order: `run`, its inputs, the collected values, `exit_code`, `seconds`, `device`,
-        `stdout`, `stderr` and `error`. A failed run raises nothing.
+        `stdout`, `stderr` and `error`. A failed run raises nothing. With `detach`, `at` or `after`, an `EachJob`
+        whose `result()` gives the rows.
 
     Raises:
         TypeError, ValueError, OSError: an argument is invalid.
@@ -80,13 +84,17 @@ def each(
     timeout = (parse_duration(timeout, "timeout") or None) if isinstance(timeout, str) else timeout
     if min(jobs, retries, timeout or 0) < 0:
         raise ValueError("jobs, retries and timeout cannot be negative")
-    further = read_job_options("each", resources, without=UNATTENDED)
+    further = read_job_options("each", resources, without=["every"])
+    if further.is_unattended and (duplicates or here):
+        raise ValueError("a detached or scheduled job cannot have `duplicates` or `here`")
     sources = [InputSource([[str(value)] for value in values], [""]) for values in inputs]
     if table is not None:
         is_file = isinstance(table, str | Path)
         sources.append(table_source(Path(table), log_warning) if is_file else row_source(list(table)))  # type: ignore[arg-type]
     sources += grid_sources(grid or {})
     if not all(one.records for one in sources):
+        if further.is_unattended:
+            raise ValueError("there are no inputs")
         return []
     records, names, total = combine(sources or [InputSource([[]])], link=link)
     words = [command] if isinstance(command, str) else list(map(os.fspath, command))
@@ -106,19 +114,23 @@ def each(
     placement = Placement(
         requires, (parse_needs(further) or StreamNeeds()).resources, duplicates=duplicates, queue=queue
     )
+    streams = job_streams(text, options, placement, log_warning, here=here)
     rows: dict[int, dict[str, Any]] = {}
 
-    def add(run: EndedRun) -> None:
+    def make_row(run: EndedRun) -> dict[str, Any]:
         for warning in run.warnings:
             log_warning(f"run {run.inputs.number}: {warning}")
         outputs = {name: output_text(getattr(run.reply, name), streams.store) for name in ("stdout", "stderr")}
-        rows[run.order] = study.row(run, streams.store, with_numbers=True) | outputs | {"error": run.reply.failure}
-        on_row(rows[run.order])
+        row = study.row(run, streams.store, with_numbers=True) | outputs | {"error": run.reply.failure}
+        on_row(row)
+        return row
 
+    if further.is_unattended:
+        queue = msgspec.structs.replace(further, requires=requires, **msgspec.to_builtins(queue))
+        return EachJob(detach_runs(plan, streams, queue, text=text, names=names, halt=halt), make_row)
     with notify_at_end(further, title or "each"):
-        streams = job_streams(text, options, placement, log_warning, here=here)
         runner = Runner(plan, streams, halting)
-        runner.run(add)
+        runner.run(lambda run: rows.update({run.order: make_row(run)}))
     for line in runner.notices.summarize():
         log_warning(line)
     return [row for _, row in sorted(rows.items())]

@@ -71,12 +71,17 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
 def report(job: RecordedJob, *, as_json: bool) -> int:
     """See `KindDelivery`."""
     details = job.read_details(EachDetails)
-    recorded = {last.item: last for change_set in read_sets(job) if (last := change_set.run) and not last.is_retried}
     printer = _make_printer(job, details, JsonPrinter if as_json else RunPrinter)
-    for run in (ended := _list_ended(job, details, recorded)):
+    for run in (ended := read_ended_runs(job, details)):
         printer.add(run)
     printer.close()
     return _summarize(job, details, ended)
+
+
+def read_ended_runs(job: RecordedJob, details: EachDetails) -> list[EndedRun]:
+    """Wait for the end of a job, and return the last try of each run."""
+    recorded = {last.item: last for change_set in read_sets(job) if (last := change_set.run) and not last.is_retried}
+    return _list_ended(job, details, recorded)
 
 
 def _deliver_home(job: RecordedJob, details: EachDetails) -> None:

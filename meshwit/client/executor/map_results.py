@@ -66,6 +66,7 @@ class MapResults:
                 new.append(item)
             else:
                 self.items.pop(item.number, None)
+        self.job.error = self.job.error.replace("`Python.CallStored`", "the function")
         return new
 
     def load(self, number: int) -> Any:

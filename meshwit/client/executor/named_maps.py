@@ -18,6 +18,7 @@ from meshwit.client.executor import task_output
 from meshwit.client.executor.map_results import MapResults
 from meshwit.client.executor.map_reuse import EarlierMap, find_earlier_map, list_own_maps
 from meshwit.client.executor.map_submission import MapSubmission
+from meshwit.client.jobs.detached_job import DetachedJob
 from meshwit.client.mesh import running_peer
 from meshwit.client.task_errors import TaskError
 from meshwit.client.working_alone import in_task
@@ -25,36 +26,17 @@ from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import TITLE_CHARS_MAX, JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.views import UNFINISHED
 
 LAST_OUTPUT_S: Final = 1.0
 """Time for the last printed lines, which arrive separately from the results."""
 
 
-class MapJob:
-    """A map that the mesh computes without its caller. Methods raise PeerError.
-
-    Attributes:
-        id: for `meshwit.fetch`, `after=` and the commands.
-    """
-
-    def __init__(self, id: str) -> None:
-        self.id = id
-
-    def __repr__(self) -> str:
-        return f"<meshwit map {self.id}>"
+class MapJob(DetachedJob):
+    """A map that the mesh computes without its caller."""
 
     def result(self, timeout: float | None = None) -> list[Any]:
         """Wait for the results, as `meshwit.fetch` does."""
         return _MapReader(running_peer(), self.id).read_all(timeout)
-
-    def done(self) -> bool:
-        """True if the map has ended."""
-        return not any(view.state in UNFINISHED for view in running_peer().jobs_like(self.id))
-
-    def cancel(self) -> None:
-        """Stop the map, keeping the results so far."""
-        running_peer().cancel_job(self.id)
 
 
 def fetch(name: str, timeout: float | None = None) -> list[Any]:

@@ -13,7 +13,6 @@ from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.protocol.stream_needs import parse_needs, parse_timeout
 
 BORROWING: Final = ("borrow", "verify_all", "keep_unchecked")
-UNATTENDED: Final = ("detach", "at", "after", "every")
 
 
 def read_job_options(function: str, keywords: Mapping[str, Any], without: Collection[str] = ()) -> JobOptions:

@@ -268,6 +268,7 @@ def _started(device: PeerView) -> object:
 def _reason(call: Future[Any], name: str) -> str:
     """Why a call on one device failed, without what the message says about the other devices."""
     lines = str(call.exception() if call.done() else "it is offline").replace("; ", "\n").splitlines() or [""]
+    lines = [line.removeprefix("no peer can run `Python.CallPickled`: ") for line in lines]
     return one_line(
         next(
             (each.partition(name)[2].lstrip(": ") for each in lines[::-1] if f"{name} " in each and "peer" not in each),

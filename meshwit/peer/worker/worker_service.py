@@ -340,8 +340,9 @@ class WorkerService:
 
     @property
     def is_preparing(self) -> bool:
-        """True while it fetches or checks something for a step."""
-        return bool(self._tasks)
+        """True while it fetches or checks something for a step, or has tasks, whose process may still be starting."""
+        steps = filter(None, map(self.host.hosted, self._activities))
+        return bool(self._tasks) or any(step.running for step in steps)
 
     def lanes(self) -> list[Lane]:
         """Current task of each worker process."""
