@@ -20,10 +20,13 @@ const pages = new Map();
 /** All results of a job that has ended. `described` adds what the job knows to the arguments of each `sheet`. */
 export function values({ results, trace }, redraw, described) {
   const texts = results.filter((each) => each.text);
-  const files = results.flatMap((each) => each.files);
+  const first = results.find((each) => each.files.length > 1);
+  const action = button('Download all', downloadAll, { steers: false });
+  const withAction = (grid) => ({ ...described(grid), action });
   return [
-    files.length > 1 ? h('p.actions', { key: 'download' }, button('Download all', downloadAll, { steers: false })) : null,
-    results.filter((each) => each.files.length).map((each) => filesOf(each, redraw, described)),
+    results
+      .filter((each) => each.files.length)
+      .map((each) => filesOf(each, redraw, each === first ? withAction : described)),
     texts.length
       ? h(
           'section',
@@ -98,7 +101,8 @@ const saving = (file, name, redraw) =>
   );
 
 /** A grid of the results of a step or collection, with empty cells for pending ones. `places` are frames. */
-export function sheet({ key, title, total, files, places = null, about = null, linked = null, unverified = 0 }, redraw) {
+export function sheet(grid, redraw) {
+  const { key, title, total, files, places = null, about = null, linked = null, unverified = 0, action } = grid;
   const open = (place) => look(place, files, title, about);
   if (files.has(linked?.place)) {
     setTimeout(open, 0, linked.place);
@@ -122,6 +126,7 @@ export function sheet({ key, title, total, files, places = null, about = null, l
       null,
       h('h2', null, title),
       h('p.quiet', null, `${number(files.size)} of ${count(total, places ? 'frame' : 'result')}${held}`),
+      action ? h('p.actions', null, action) : null,
     ),
     h(total > ROOMY_CELLS_MAX ? 'ol.sheet.compact' : 'ol.sheet', null, cells),
     places ? frameTable(shown, download, about) : null,

@@ -53,6 +53,7 @@ from meshwit.peer.mesh.profile import ENDS_AT, MemberProfile, encode, plain
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.network import port_mapping
 from meshwit.peer.peer_parts import Parts
+from meshwit.peer.people.removals import PeopleRemoval
 from meshwit.peer.people.routes import people_routes
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.queue.cluster_watch import watch_clusters
@@ -213,13 +214,14 @@ async def running_parts(
             f"this peer started{', after it had ended without notice, as in a power cut' if cut_off else ''}",
             time.strftime("%H:%M"),
         )
+        removal = PeopleRemoval(parts.people, jobs, parts.policy, parts.bulletin)
         control = ControlServer(
             api,
             profile.folder,
             jobs=jobs,
             for_command=options.for_command,
             routes=[
-                *people_routes(parts.people, jobs, parts.limits),
+                *people_routes(parts.people, jobs, parts.limits, removal),
                 *upload_routes(jobs, engine.blobs),
                 *delivery_routes(deliveries, scheduled),
                 *python_jobs.routes,
@@ -232,6 +234,7 @@ async def running_parts(
         stack.push_async_callback(control.close)
         stack.push_async_callback(trainings.close)
         parts.spawn(deliveries.run())
+        parts.spawn(removal.run(control.shared_page))
         yield parts, exchange
 
 

@@ -33,7 +33,7 @@ def blend(tmp_path: Path) -> Path:
 
 
 def render(blend: Path, *options: str) -> subprocess.CompletedProcess[str]:
-    places = {"MESHWIT_HOME": str(blend.parent / "no"), "XDG_CACHE_HOME": str(blend.parent.parent / "cache")}
+    places = {"MESHWIT_HOME": str(blend.parent.parent / "no"), "XDG_CACHE_HOME": str(blend.parent.parent / "cache")}
     return subprocess.run(
         [sys.executable, "-m", "meshwit", "render", str(blend), *options],
         env=os.environ | places, capture_output=True, text=True, timeout=200,

@@ -79,7 +79,12 @@ class SharedPage:
                 await self._listen()
 
     async def close(self) -> None:
-        """Close all shared connections."""
+        """Close all shared connections, and listen no more."""
+        self._app = None  # a link that is being revoked must not open the port again
+        async with self._turn:
+            await self._close_server()
+
+    async def _close_server(self) -> None:
         server, self._server = self._server, None
         if server is not None:
             await server.close()
@@ -121,7 +126,7 @@ class SharedPage:
             if not self._shares.remove(name):
                 known = ", ".join(each.name for each in self._shares.all) or "nobody"
                 raise PeerError(f'the page is not shared with "{name}"', f"it is shared with {known}")
-            await self.close()  # open streams would otherwise continue
+            await self._close_server()  # open streams would otherwise continue
             if self._shares.all:
                 await self._listen()
         if self.on_change is not None:

@@ -10,6 +10,7 @@ from meshwit.peer.control.views import DeviceLimits, JobEdit, PersonChange, Usag
 from meshwit.peer.items.mesh_items import MeshItems
 from meshwit.peer.people.device_limits import OwnerLimits
 from meshwit.peer.people.people_service import PeopleService
+from meshwit.peer.people.removals import PeopleRemoval
 from meshwit.peer.queue.queued_jobs import QueuedJobs
 from meshwit.peer.queue.work_monitor import WorkMonitor
 
@@ -23,12 +24,15 @@ class _Device(msgspec.Struct, forbid_unknown_fields=True):
     limits: DeviceLimits = DeviceLimits()
 
 
-def people_routes(people: PeopleService, jobs: QueuedJobs, limits: OwnerLimits) -> list[BaseRoute]:
+def people_routes(
+    people: PeopleService, jobs: QueuedJobs, limits: OwnerLimits, removal: PeopleRemoval
+) -> list[BaseRoute]:
     """The routes that only a peer in a mesh has."""
     return [
         get_route("people", PeopleService.people, people.people),
         post_route("people/set", PersonChange, PeopleService.change, people.change),
-        post_route("people/remove", _Person, PeopleService.remove, lambda asked: people.remove(asked.name)),
+        post_route("people/remove", _Person, PeopleRemoval.remove, lambda asked: removal.remove(asked.name)),
+        post_route("people/jobs", _Person, PeopleRemoval.list_jobs, lambda asked: removal.list_jobs(asked.name)),
         get_route("queue", QueuedJobs.queue, jobs.queue),
         job_route("edit", JobEdit, QueuedJobs.edit, jobs.edit),
         *MeshItems(jobs.engine, jobs).routes,
