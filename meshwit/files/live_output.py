@@ -14,11 +14,17 @@ from typing import IO, Annotated, Final, TypeAlias
 
 import msgspec
 
+from meshwit.lazy import lazy_module
+
+_tempfile = lazy_module("tempfile")
+
 CHUNK_BYTES: Final = 64 * 1024
 """Of each stream, in one answer."""
 STREAM_NAMES: Final = ("stdout", "stderr")
 ANNOUNCERS: Final[list[Callable[[bytes], None]]] = []
 """A worker process adds the way to pass the encoded `ProgramFiles` to its peer."""
+SCRATCH_FOLDERS: Final[list[Path]] = []
+"""A worker process adds its own, which its peer can read, and removes even after a kill."""
 _Offset: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 
@@ -44,6 +50,15 @@ class OutputChunk(msgspec.Struct, frozen=True):
     stdout: bytes = b""
     stderr: bytes = b""
     is_program: bool = False
+
+
+def make_output_folder() -> Path:
+    """A new folder for the output of a program that outlives its task. Raises OSError."""
+    for scratch in SCRATCH_FOLDERS[-1:]:
+        with contextlib.suppress(OSError):
+            scratch.mkdir(0o700, exist_ok=True)
+            return Path(_tempfile.mkdtemp(prefix="output-", dir=scratch))
+    return Path(_tempfile.mkdtemp(prefix="meshwit-output-"))
 
 
 @contextlib.contextmanager

@@ -35,6 +35,7 @@ def test_the_running_job_of_a_removed_person_is_cancelled(in_lab, how):
         if how == "expel":  # while another device leads its job
             await lap.cancel()
             await view_when(den, job.id, lambda view: view.leader != "lap" and view.state == "running")
+            await ask(den, "pause_job", job.id)  # or it may fail first, since every worker refuses it
         answer = await ask(den, how, "lap")
         assert how == "expel" or f"Opening ({job.id})" in answer
         await view_when(den, job.id, is_cancelled)

@@ -23,6 +23,7 @@ from meshwit.codec import Codec, ColumnTable, WireType
 from meshwit.files.ledger import (
     TASK_ENTRIES,
 )
+from meshwit.files.live_output import SCRATCH_FOLDERS
 from meshwit.files.overwrite_protection import RunStart
 from meshwit.lazy import lazy_module
 from meshwit.model.job_environment import CallerEnvironment, adopt_variables
@@ -72,6 +73,7 @@ class WorkerEnvironment(Codec):
         self._blobs = LayeredStore(*self._stores) if "inputs" in setup else BlobStore(self._stores[0])
         super().__init__([self._blobs.wire_type()])
         self._scratch = Path(setup["scratch"])
+        SCRATCH_FOLDERS.append(self._scratch)
         self.context = self.context_of(setup["roots"])
         self._tags: dict[str, str] = setup["tags"]
         self._packages = msgspec.convert(setup.get("packages", {}), dict[str, ControllerPackage])

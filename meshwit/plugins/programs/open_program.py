@@ -16,13 +16,11 @@ import os
 import shutil
 import signal
 import subprocess
-import tempfile
 import threading
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any, Final
 
-from meshwit.files.live_output import announcing
+from meshwit.files.live_output import announcing, make_output_folder
 from meshwit.system import SYSTEM
 
 MARK: Final = b"\x1e"
@@ -48,7 +46,7 @@ class OpenProgram:
 
     def __init__(self, command: Sequence[str], name: str, environment: Mapping[str, str] | None = None) -> None:
         self.name = name
-        self._folder = Path(tempfile.mkdtemp(prefix="meshwit-output-"))
+        self._folder = make_output_folder()
         (self._folder / "stderr").touch()
         self._printed = (self._folder / "stdout").open("w+b", buffering=0)
         SYSTEM.set_append(self._printed.fileno())
