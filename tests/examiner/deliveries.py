@@ -10,7 +10,7 @@ from collections import Counter
 
 import psutil
 
-from tests.jobs.job_kinds import KINDS, read_files
+from tests.jobs.job_kinds import BLENDER, KINDS, read_files
 from tests.jobs.laptop_mesh import ENDED, OPTIONS, TOMORROW, LaptopMesh
 from tests.programs.hosts import Shell, separate_hosts
 
@@ -24,7 +24,7 @@ def examine_deliveries(folder, count, seed):
     """Run so many jobs, and compare each with its undisturbed result. Returns a summary."""
     chance, counts = random.Random(seed), Counter()
     kinds = [kind(folder / name, ITEMS) for name, kind in KINDS.items()]
-    with separate_hosts(2, *OPTIONS) as (work, devices):
+    with separate_hosts(2, *OPTIONS, blender=BLENDER) as (work, devices):
         mesh = LaptopMesh(devices, lambda name: Shell(work / name, devices[0]))
         for first in range(0, count, JOBS_PER_ROUND):
             numbers = range(first, min(count, first + JOBS_PER_ROUND))

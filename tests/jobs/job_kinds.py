@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+BLENDER = shutil.which("blender") or ""
 RUN = "sleep 0.6; tr a-z A-Z < {} > {}.up; echo {} >> log"
 SCRIPT = """
 Job:Shout(String:command)
@@ -111,7 +112,7 @@ class Script(Each):
 
 class Render(JobKind):
     def make_inputs(self, folder):
-        if not shutil.which("blender"):
+        if not BLENDER:
             pytest.skip("needs Blender")
         self._blender("--factory-startup", "--python-expr", SCENE, "--", folder / "s.blend", str(self.count))
 

@@ -6,7 +6,7 @@ import functools
 
 import pytest
 
-from tests.jobs.job_kinds import KINDS, RUN, Each, read_files
+from tests.jobs.job_kinds import BLENDER, KINDS, RUN, Each, read_files
 from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.long
 @pytest.fixture(scope="module")
 def mesh():
     require_netlab()
-    with separate_hosts(2, *OPTIONS) as (work, devices):
+    with separate_hosts(2, *OPTIONS, blender=BLENDER) as (work, devices):
         yield LaptopMesh(devices, lambda name: Shell(work / name, devices[0]))
 
 

@@ -36,12 +36,13 @@ def own_devices(count, folder, *options, prepare=lambda made: None):
 
 
 @contextlib.contextmanager
-def separate_hosts(count=2, *options):
+def separate_hosts(count=2, *options, blender=""):
     """Own devices, outside the temporary folder, each with its own home and temporary folder. Yields the first one's
     folder, which the others do not see, and the devices."""
 
     def separate(made):
         for device in made:
+            device.blender = blender
             for variable, name in (("HOME", "user"), ("TMPDIR", "tmp")):
                 (device.folder / name).mkdir()
                 device.variables[variable] = str(device.folder / name)
