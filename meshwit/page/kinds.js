@@ -15,7 +15,12 @@ export const capitalized = (text) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
 /** A message of a job, without the names of activities that the user did not call. */
 export const worded = (job, text) =>
-  hasOwnScript(job) ? text : text.replace(/`?\b(Program|Python|Render)\.[A-Z]\w+`?/g, `the ${nounOf(job)}s`);
+  hasOwnScript(job)
+    ? text
+    : text.replace(
+        /`?\b(Program|Python|Render)\.[A-Z]\w+`?/g,
+        job.kind === 'each' ? 'the command' : `the ${nounOf(job)}s`,
+      );
 
 /** The number of the item at a position in a step. `labels` are a render's. */
 export const numberOf = (job, labels, index) =>

@@ -36,7 +36,11 @@ def await_item(device, job, number, /, **fields):
         item = list_items(device, job).get(number, {})
         return fields.items() <= item.items() and item
 
-    return wait_for(find, f"item {number} with {fields}", device)
+    try:
+        return wait_for(find, f"item {number} with {fields}", device)
+    except AssertionError as error:
+        error.add_note(device.tell("items", job) + device.tell("logs", job) + device.tell("explain", job, str(number)))
+        raise
 
 
 def await_output(device, job, number, text):

@@ -42,7 +42,7 @@ sys.argv[2:] and list(results)
 LINES = {
     "script": "meshwit run sweep.wit --title {title} {options}",
     "render": "meshwit render shot.blend --title {title} {options}",
-    "each": "each --title {title} {options} ./work ::: 101 102 103 104",
+    "each": "each --detach --title {title} {options} ./work ::: 101 102 103 104",
     "map": f"{sys.executable} fit.py \"dict(name='{{title}}', {{keywords}})\"",
     "attached-each": "each --title {title} ./work ::: 101 102 103 104",
     "attached-map": f"cp fit.py {{title}}; {sys.executable} {{title}} 'dict()' wait",
@@ -134,9 +134,10 @@ def test_a_stored_job(studio, kind, tmp_path):
     visit.row.get_by_role("button", name="Requeue").click()
     expect(visit.page.locator(".lead")).to_have_text(re.compile("^Completed(?!.*failed)"), **PATIENCE)
     expect(visit.page.get_by_text("have not reached")).to_have_count(0, **PATIENCE)
-    expect(visit.rows.filter(has_text="skipped")).to_have_count(0, **PATIENCE)
     if kind == "render":
         expect(visit.page.get_by_role("link", name="Save 0103.png")).to_be_visible(**PATIENCE)
+    else:
+        expect(visit.rows.filter(has_text="done")).to_have_count(4, **PATIENCE)
     visit.look("complete")
     shutil.rmtree(visit.shell.folder / "out", ignore_errors=True)
     visit.submit(f"{kind}-large", at=later, requires="cpu.cores >= 4096")

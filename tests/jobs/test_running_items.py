@@ -48,14 +48,19 @@ class Scene:
         return file.read_text() if file.exists() else ""
 
     def requeue(self, job, number):
+        def others_rest():  # a busy device would hand the item back
+            return [item["state"] for item in list_items(self.other, job).values()].count("running") == 1
+
         first = await_item(self.other, job, number, actions=STEERABLE)["device"]
+        wait_for(others_rest, "the other device is idle")
         self.other.tell("items", job, "--requeue", str(number))
         await_item(self.other, job, number, state="running", device={"d0": "d1", "d1": "d0"}[first])
 
 
 @pytest.fixture
 def scene(mesh, tmp_path):
-    return Scene(mesh, tmp_path.name)
+    yield (made := Scene(mesh, tmp_path.name))
+    made.open("a", "b", "c", "never", "slow")
 
 
 @pytest.mark.parametrize("option", ["", "--detach"])

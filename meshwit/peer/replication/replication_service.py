@@ -262,7 +262,8 @@ class ReplicationService:
             reopening = await self.stored_jobs.reopening(job, await plan())
             basis = tracked.versions | reopening.basis
             decided += (*reopening.changes, *reopening.decisions)
-        elif spec.submitter == self.me and not (to_end or spec.has_folder):
+        elif spec.submitter == self.me and not (to_end or spec.has_folder or spec.ticket.kind in ("map", "render")):
+            # Those may have been reopened elsewhere, which going back to this device's own log would undo.
             basis = await self.stored_jobs.basis_for(job, self.me)
         if to_end:  # unread: its records may be of types that this device does not have
             self._perform(self.core.resume(job, 0.0, spec.standbys, self._loop.time(), to_end=True))
