@@ -91,7 +91,8 @@ def test_attack_a_guest_sees_nothing_of_other_jobs_and_files(studio):
     tickets = {"addresses": ["/v1/jobs?Confidential"]}
     for status, text in fetch("jobs"), fetch("queue"), fetch("find", {"like": other}), fetch("tickets", tickets):
         assert status == 200 and "Confidential" not in text and other not in text
-    for route in "events", "metrics", "people", *(f"jobs/{other}/{each}" for each in ("events", "script", "results")):
+    of_job = "events", "script", "results", "download", "archive"
+    for route in "events", "metrics", "people", *(f"jobs/{other}/{each}" for each in of_job):
         assert fetch(route)[0] == 403, route
     upload = "ab" * 16
     assert [fetch(f"uploads/{upload}?path={path}", "x", "PUT")[0] for path in ("../a.txt", "d/a.txt")] == [409, 200]
