@@ -60,7 +60,8 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
     """Write the results of a job that has ended. Raises CommandError and PeerError.
 
     Args:
-        fetches: on another device than the submitter's, the current folder is the default for `out`.
+        fetches: on another device than the submitter's, the current folder is the default for `out`, unless the
+            job's files could have any name.
     """
     job = RecordedJob(client, view.id)
     destination = os.fsdecode(job.terms.folder)
@@ -69,11 +70,11 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
         if job.is_home and destination and is_destination:
             deliver_home(job)
             note = f"its files are in {destination}"
-        elif out is not None or fetches:
+        elif out is not None or (fetches and job.terms.manifest is None):
             find_delivery(job.terms.kind).deliver(job, out or Path())
             note = ""
         else:
-            note = destination and f"its files go to {destination} on {view.submitter}"
+            note = destination and f"its files go to {destination} on {view.submitter}; --out FOLDER writes them here"
     except OSError as reason:
         raise CommandError(f"the results cannot be written: {reason}", code=ExitCode.FAILED) from None
     if note and not quiet:

@@ -132,6 +132,17 @@ def test_detached_runs_equal_attached_ones(mesh, line):
     assert (got.stdout, detached.files()) == (expected.stdout, attached.files())
 
 
+def test_studies_and_job_logs_do_not_replace_each_other(mesh):
+    shell = mesh.shell()
+    shell("echo yesterday > jobs.log")
+    line = f"each --detach {TOMORROW} --joblog jobs.log --grid n=VALUES --collect 'twice=(.+)' 'expr 2 \\* {{n}}'"
+    jobs = [shell(line.replace("VALUES", values)).stdout.strip() for values in ("1,2", "3,4")]
+    assert shell("cat jobs.log").stdout == "yesterday\n"
+    shell(f"meshwit resume {jobs[0]} && meshwit resume {jobs[1]}")
+    assert shell("cut -d, -f3 results.csv results-2.csv").stdout.split() == ["twice", "2", "4", "twice", "6", "8"]
+    assert shell("cat jobs*.log | wc -l").stdout == "6\n"
+
+
 def test_a_failed_run_is_resumed(mesh):
     shell = mesh.shell()
     job = json.loads(shell("touch a c; each --detach --json 'cat {} && echo {} >> log' ::: a b c").stdout)["id"]

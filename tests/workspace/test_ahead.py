@@ -128,3 +128,33 @@ def test_what_was_not_sent_is_unknown_and_never_absent(job):
             context.resolve(path)
     with pytest.raises(UnsentPathError, match="raw"):
         matching_files(context, "**/x")
+
+
+def put(path, text):
+    return ChangeSet(changes={path: PathEntry(EntryKind.FILE, text, 0o644)})
+
+
+def test_an_edit_survives_an_append_and_a_rewrite(job):
+    write(job.home / "log", b"old\n")
+    job.send()
+    write(job.home / "log", b"edited\n")
+    job.deliver([append(1, b"one\n"), put(b"log", b"new\n")])
+    assert read_all(job.home) == {"log": b"edited\none\n", "log.conflict-job": b"new\n"}
+
+
+def test_later_changes_follow_a_file_to_its_other_name(job):
+    job.send()
+    write(job.home / "log", b"mine\n")
+    sets = [put(b"log", b"first\n"), put(b"log", b"second\n"), append(1, b"third\n")]
+    for count in (1, 3):
+        job.deliver(sets[:count])
+    assert read_all(job.home) == {"log": b"mine\n", "log.conflict-job": b"second\nthird\n"}
+
+
+def test_a_file_in_place_of_a_folder_blocks_nothing(job):
+    job.send()
+    write(job.home / "out", b"mine")
+    write(job.home / "c" / "d", b"mine")
+    job.deliver([put(b"out/a", b"a"), put(b"out/deep/b", b"b"), put(b"c", b"c")])
+    delivered = {"out.conflict-job/a": b"a", "out.conflict-job/deep/b": b"b", "c.conflict-job": b"c"}
+    assert read_all(job.home) == {"out": b"mine", "c/d": b"mine"} | delivered

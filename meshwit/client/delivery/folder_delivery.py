@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from meshwit.client import console
 from meshwit.client.delivery.kinds import deliver_home
 from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
@@ -94,7 +95,10 @@ def _export(job: RecordedJob, out: Path, on_run: Callable[[RecordedRun], None]) 
     if state.is_incomplete:
         raise CommandError("the job ran programs in place, so not all of its files are known", home, ExitCode.FAILED)
     destination = Destination(out, job.store, job.id, _find_title(job))
-    if missing := export_changes(state, out, destination, job.store, partial(_fetch, job)):
+    missing = export_changes(state, out, destination, job.store, partial(_fetch, job))
+    if count := destination.kept_files:
+        console.say(f"{count_text(count, 'file')} replaced; to restore: meshwit undo {job.id}")
+    if missing:
         files = f"{count_text(len(missing), 'file')}, such as {shown(missing[0])}"
         message = f"written, except for what is outside the job's folder or was too large to record: {files}"
         raise CommandError(message, home, ExitCode.FAILED)

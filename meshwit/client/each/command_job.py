@@ -158,12 +158,12 @@ class CommandJob:
         self._read_ahead.wait(timeout_s if self.given.total is None else None)
         return found[0] if found else None
 
-    def begin_records(self) -> None:
-        """Prepare the files that record the runs."""
-        if self._log:
-            self._log.begin()
+    def reserve_table(self) -> None:
+        """Prepare the table of a study, and keep other jobs from choosing its name."""
         if self._study and len(self._renumbered) > 1:
             self._study.table.rewrite(self._renumbered)
+        elif self._study and not os.path.lexists(self._study.table.file):
+            self._study.table.file.touch()
 
     def list_commands(self) -> None:
         """Print the commands that would run."""
@@ -202,7 +202,10 @@ class CommandJob:
             runs = list(runs)
         total = len(runs) if isinstance(runs, list) else self.given.total
         plan = EachPlan(self.given.template, runs, total, options, jobs=jobs, tries=tries, record=self._plan_record)
-        self.begin_records()
+        if self._log:
+            self._log.begin()
+        if len(self._renumbered) > 1:
+            self.reserve_table()
         runner, printer = Runner(plan, streams, halting), self._printer(commands=self.output.verbose)
         progress = ProgressLine(plan.total)
         if isinstance(printer, LivePrinter):

@@ -51,7 +51,7 @@ def hand_over(job: CommandJob, streams: RunStreams, rules: RunRules, background:
     if (runs := job.list_finite(jobs or slots, INPUT_S)) is None:
         return "its input comes from --pipe, is too long or has not ended"
     folder = (background or detaching.make_output_folder()) if queue.detach else None
-    job.begin_records()
+    job.reserve_table()
     details = _describe(job, streams, rules, jobs, folder)
     job_id, terms = submit_runs(peer, details, runs, msgspec.structs.replace(queue, title=queue.title or streams.name))
     try:

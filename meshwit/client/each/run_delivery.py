@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 from collections import Counter
 from collections.abc import Iterator
@@ -25,6 +26,9 @@ from meshwit.programs.input_runs import unpack_input
 from meshwit.programs.messages import RunOutcome, RunReply, unpack
 from meshwit.programs.templates import Template
 from meshwit.workspace.ahead.change_sets import RecordedRun
+from meshwit.workspace.transactions import free_names
+
+_CHOSEN_FILE = "record-files"
 
 
 class _RecordedOnce:
@@ -62,7 +66,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
         if out is not None:
             _export(job, details, out)
         elif is_undelivered(job):
-            with contextlib.chdir(os.fsdecode(job.terms.folder)), _redirected(details.output_folder):
+            with contextlib.chdir(os.fsdecode(job.terms.folder)):
                 _deliver_home(job, details)
     except ValueError as reason:
         raise CommandError(str(reason), code=ExitCode.EACH_ERROR) from None
@@ -85,33 +89,67 @@ def read_ended_runs(job: RecordedJob, details: EachDetails) -> list[EndedRun]:
 
 
 def _deliver_home(job: RecordedJob, details: EachDetails) -> None:
-    records, once = details.records, _RecordedOnce(job.state_folder)
-    recorder = RunRecorder(records, job.store, resumes=records.resumes or bool(once.done))
-    printer, latest = _make_printer(job, details), dict[int, RecordedRun]()
+    once, latest = _RecordedOnce(job.state_folder), dict[int, RecordedRun]()
+    printer, open_recorder = _make_printer(job, details), functools.cache(lambda: _open_recorder(job, details))
 
     def take(recorded: RecordedRun) -> None:
         earlier, latest[recorded.item] = latest.get(recorded.item), recorded
         if earlier is None or earlier.generation < recorded.generation:
             run = _unpack_run(recorded, details)
-            if records.joblog or records.results or records.table:
-                once.add(recorded, run, recorder, details.home)
+            if details.records.joblog or details.records.results or details.records.table:
+                once.add(recorded, run, open_recorder(), details.home)
             if details.output_folder:
                 printer.add(run)
 
-    deliver_folder(job, None, take)
-    printer.close()
-    if recorder.study:
-        recorder.study.table.sort()
-    if details.output_folder:
-        _summarize(job, details, _list_ended(job, details, latest))
+    with _redirected(details.output_folder):
+        deliver_folder(job, None, take)
+        if latest and (study := open_recorder().study):
+            study.table.sort()
+        printer.close()
+        if details.output_folder:
+            _summarize(job, details, _list_ended(job, details, latest))
+    if details.output_folder and any(recorded.generation for recorded in latest.values()):
+        with _redirected(details.output_folder):  # without the tries that were repeated
+            report(job, as_json=False)
+
+
+def _open_recorder(job: RecordedJob, details: EachDetails) -> RunRecorder:
+    """The first time, empty the job's tables, or choose other names for those that have changed since submission."""
+    if (records := _find_chosen(job)) is None:
+        records = _clear_tables(details.records, job.id, older_than_ns=details.submitted_ns)
+        with whole_file(job.state_folder / _CHOSEN_FILE) as file:
+            file.write(msgspec.msgpack.encode(records))
+    if (recorder := RunRecorder(records, job.store, resumes=True)).log:
+        recorder.log.begin()
+    return recorder
+
+
+def _find_chosen(job: RecordedJob) -> RecordFiles | None:
+    file = job.state_folder / _CHOSEN_FILE
+    return msgspec.msgpack.decode(file.read_bytes(), type=RecordFiles) if file.exists() else None
+
+
+def _clear_tables(records: RecordFiles, job: str, *, older_than_ns: int) -> RecordFiles:
+    def clear(path: bytes) -> bytes:
+        if records.resumes or not os.path.isfile(path) or not os.path.getsize(path):
+            return path
+        if os.stat(path).st_mtime_ns >= older_than_ns:
+            other = next(free_names(Path(os.fsdecode(path)), f"conflict-{job[:6]}"))
+            say(f"{os.fsdecode(path)} stays as it is; the job's version is saved as {other.name}")
+            return os.fsencode(other)
+        os.truncate(path, 0)
+        return path
+
+    joblog, results, table = map(clear, (records.joblog, records.results, records.table))
+    return msgspec.structs.replace(records, joblog=joblog, results=results, table=table, resumes=False)
 
 
 def _export(job: RecordedJob, details: EachDetails, out: Path) -> None:
     latest: dict[int, RecordedRun] = {}
     deliver_folder(job, out, lambda recorded: latest.update({recorded.item: recorded}))
     with contextlib.chdir(out):
-        recorder = RunRecorder(_select_inside(details.records), job.store, resumes=False)
-        if recorder.log:
+        records = _clear_tables(_select_inside(details.records), job.id, older_than_ns=0)
+        if (recorder := RunRecorder(records, job.store, resumes=False)).log:
             recorder.log.begin()
         for _, recorded in sorted(latest.items()):
             recorder.add(_unpack_run(recorded, details), details.home)
@@ -128,7 +166,7 @@ def _select_inside(records: RecordFiles) -> RecordFiles:
         return path
 
     joblog, results, table = map(place, (records.joblog.removeprefix(b"+"), records.results, records.table))
-    return msgspec.structs.replace(records, joblog=joblog, results=results, table=table)
+    return msgspec.structs.replace(records, joblog=joblog, results=results, table=table, resumes=False)
 
 
 @contextlib.contextmanager
@@ -176,7 +214,7 @@ def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> 
     seconds = next((view.elapsed_s for view in job.peer.jobs_like(job.id)), 0.0)
     say(summarize_runs(halting, Counter(run.reply.device for run in runs if run.reply.device), seconds))
     if details.records.table:
-        say(f"the results are in {os.fsdecode(details.records.table)}")
+        say(f"the results are in {os.fsdecode((_find_chosen(job) or details.records).table)}")
     if job.state is JobState.COMPLETED or (halting.is_reached and job.state is JobState.FAILED):
         return halting.exit_code
     error = job.error.replace("`Program.RunInput`", "the command") or "the job was cancelled"

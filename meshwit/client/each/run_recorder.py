@@ -38,7 +38,8 @@ class RunRecorder:
 
     def __init__(self, files: RecordFiles, store: BlobSource, *, resumes: bool) -> None:
         self._names, self._store, results = list(map(os.fsdecode, files.names)), store, os.fsdecode(files.results)
-        self.log = JobLog(os.fsdecode(files.joblog), resume=resumes) if files.joblog else None
+        joblog = "+" * (resumes and not files.joblog.startswith(b"+")) + os.fsdecode(files.joblog)
+        self.log = JobLog(joblog, resume=files.resumes) if files.joblog else None
         self.files = self.log_table = self.study = None
         if results.endswith(".json") or results.startswith("-."):
             raise ValueError("--results takes a folder, or a .csv or .tsv file")

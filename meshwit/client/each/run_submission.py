@@ -5,6 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import re
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -57,6 +58,7 @@ class EachDetails(msgspec.Struct, frozen=True):
     verbose: bool
     home: str
     output_folder: bytes
+    submitted_ns: int = msgspec.field(default_factory=time.time_ns)
 
 
 def find_obstacle(peer: ControlClient | None, options: CommandOptions, queue: JobOptions) -> str:

@@ -178,12 +178,16 @@ class RecordedRuns(StepRuns):
     def _plan_record(
         self, run: RecordedRun, prepared: PreparedRun, reply: RunReply, summary: RunReply
     ) -> CompletionRecord:
-        log, changes = self._log, dict[bytes, Any]()
+        log, changes, of_others = self._log, Entries(), set[bytes]()
         warnings = [(warning.code, warning.message) for warning in list_run_warnings(reply)]
 
         def note(made: Entries, conflicts: list[str]) -> None:
             made = self._folder.restore(made) if isinstance(self._folder, AwayFolder) else made
             changes.update({path: log.keep_change(change) for path, change in made.items() if not is_bytecode(path)})
+            extended = (path for path, change in made.items() if change.kind is EntryKind.APPENDED)
+            of_others.update(
+                path for path in extended if (log.folder / os.fsdecode(path)).exists() and not log.has_written(path)
+            )
             warnings.extend(("file-conflict", conflict) for conflict in conflicts)
 
         def write() -> None:
@@ -198,7 +202,7 @@ class RecordedRuns(StepRuns):
                 run=replace(run, outcome=outcome, outputs=outputs),
                 is_incomplete=bool(reply.why_in_place or (prepared.in_place and reply.observations is None)),
             )
-            log.append(LoggedSet(change_set), changes)
+            log.append(LoggedSet(change_set), changes.keys() - of_others)
 
         return CompletionRecord([log.file], write, note)
 

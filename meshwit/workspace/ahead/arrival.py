@@ -1,6 +1,7 @@
 """Applies the change sets of other leaders to the submitter's folder, each once, through the journal.
 
-A file is replaced or deleted only if it is as the job knew it. Any other stays, with the job's version beside it.
+A file is replaced or deleted only if it is as the job knew it. Any other stays, with the job's version beside it,
+where the job's later changes go too.
 """
 
 from __future__ import annotations
@@ -21,7 +22,6 @@ from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, PathStat
 from meshwit.workspace.ahead.manifest import OMITTED_FOLDER
 from meshwit.workspace.destination import NO_RECORD, CompletionRecord, Destination
 from meshwit.workspace.entries import (
-    ABSENT_ENTRY,
     Entries,
     EntryKind,
     PathEntry,
@@ -31,9 +31,9 @@ from meshwit.workspace.entries import (
     open_content,
 )
 from meshwit.workspace.paths import have_same_start, is_bytecode, listed_spelling, parents, shown, status_of
+from meshwit.workspace.transactions import free_names
 from meshwit.workspace.validation import Attempt, Discard
 
-_OTHER_VERSION: Final = PathEntry(EntryKind.FILE, size=-1)
 _EXPORT_BATCH: Final = 256
 
 
@@ -59,6 +59,8 @@ class FolderArrival:
         self._may_reject = may_reject
         self.withheld: set[bytes] = set()
         """The paths of rejected sets."""
+        self._verified: dict[bytes, object] = {}
+        """Saves comparing a file after each append."""
 
     def add(self, change_set: ChangeSet) -> None:
         """Apply a set unless the folder has it."""
@@ -75,38 +77,69 @@ class FolderArrival:
         if not log.folder.is_dir():
             raise FileNotFoundError(errno.ENOENT, "the job's folder is missing", str(log.folder))
         changes = {path: change for path, change in change_set.changes.items() if change.kind is not EntryKind.OMITTED}
-        replaced = (path for path, change in changes.items() if change.kind is not EntryKind.APPENDED)
-        differing = {path for path in {*replaced, *change_set.updated} if not self._is_as_expected(path)}
-        differing -= {path for path in differing if self._is_respelled(path, changes)}
-        forked = {path for path in differing if path in self.withheld or self._is_from_job(path)}
+        differing = {path for path in changes if not (self._is_as_expected(path) or self._is_respelled(path, changes))}
+        of_others = {path for path in differing if not self._is_from_job(path)}
+        forked = differing - (of_others - self.withheld)
         if self._may_reject and not forked.isdisjoint(change_set.updated):
             log.append(replace(logged, is_rejected=True))
             return
-        staying = {path for path in differing if path in change_set.updated or not self._is_from_job(path)}
         self.state.add(change_set)
-        changes = {path: self._adapt(path, change, differing) for path, change in changes.items()}
-        deleted = (path for path in sorted(staying) if path in changes and changes[path].kind is EntryKind.ABSENT)
-        present = (path for path in deleted if os.path.lexists(log.folder / os.fsdecode(path)))
-        logged.notes.extend(f"{shown(path)} has changed since it was sent, and is not deleted" for path in present)
-        written: list[bytes] = []
+        staying, placed, owned = of_others | differing.intersection(change_set.updated), Entries(), []
+        for path, change in sorted(changes.items()):
+            if self._make_way(path, change, logged, placed, must_stay=path in staying):
+                placed[self._locate(path)] = self._adapt(path, change, differing)
+                owned += [] if change.kind is EntryKind.APPENDED and path in of_others else [self._locate(path)]
+        _commit(self._destination, log.folder, placed, CompletionRecord([log.file], lambda: log.append(logged, owned)))
+        for path in changes.keys() - differing:
+            if changes[path].kind is EntryKind.APPENDED:
+                self._verified[path] = self._identify(path)
 
-        def note(made: Entries, conflicts: list[str]) -> None:
-            written.extend(path for path in made if path not in staying and changes.get(path))
-            logged.notes.extend(conflicts)
+    def _make_way(self, path: bytes, change: PathEntry, logged: LoggedSet, placed: Entries, *, must_stay: bool) -> bool:
+        """Divert a change from whatever of the user is in its way. False if it is not needed, or cannot be made."""
+        for parent in parents(path):
+            if self._kind_at(parent) not in (EntryKind.FOLDER, EntryKind.ABSENT) and self._locate(parent) not in placed:
+                if change.kind is EntryKind.ABSENT:
+                    logged.notes.append(f"{shown(parent)} is no longer a folder, so {shown(path)} is not deleted")
+                    return False
+                self._divert(parent, logged)
+        kind = self._kind_at(path)
+        if not must_stay or kind is EntryKind.ABSENT or (change.kind, kind) == (EntryKind.APPENDED, EntryKind.FILE):
+            return True
+        if change.kind is EntryKind.ABSENT:
+            logged.notes.append(f"{shown(path)} has changed since it was sent, and is not deleted")
+            return False
+        is_rival = path in logged.change_set.updated and self._is_from_job(path)  # such as two equal counts
+        if not is_rival and self._is_as_expected(path):  # it has the result already
+            return False
+        self._divert(path, logged)
+        return True
 
-        record = CompletionRecord([log.file], lambda: log.append(logged, written), note)
-        _commit(self._destination, log.folder, changes, staying, record)
+    def _divert(self, path: bytes, logged: LoggedSet) -> None:
+        name = os.fsencode(next(free_names(self._file(path), f"conflict-{self._destination.job[:6]}")).name)
+        located = self._locate(path)
+        logged.diverted[path] = self._log.diverted[path] = located[: located.rfind(b"/") + 1] + name
+        logged.notes.append(f"{shown(path)} changed meanwhile; the job's version is saved as {shown(name)}")
+
+    def _locate(self, path: bytes) -> bytes:
+        """Where the job's version of a path is."""
+        diverted = self._log.diverted
+        above = next((part for part in (path, *reversed(list(parents(path)))) if part in diverted), None)
+        return path if above is None else diverted[above] + path[len(above) :]
+
+    def _file(self, path: bytes) -> Path:
+        return self._log.folder / os.fsdecode(self._locate(path))
+
+    def _kind_at(self, path: bytes) -> EntryKind:
+        return describe_status(status_of(self._file(path))).kind
 
     def _adapt(self, path: bytes, change: PathEntry, differing: set[bytes]) -> PathEntry:
         """A change that does not rely on a file which is different here."""
         if change.kind is not EntryKind.FILE:
             return replace(change, source=b"")
-        if change.content is None and not change.same_as and differing.isdisjoint((path, change.source)):
+        is_in_place = all(used not in differing and self._locate(used) == used for used in (path, change.source))
+        if change.content is None and not change.same_as and is_in_place:
             return change
-        return self._join(self.state.find(path))
-
-    def _join(self, state: PathState) -> PathEntry:
-        _fetch_parts(state, self._fetch)
+        _fetch_parts(state := self.state.find(path), self._fetch)
         return state.joined(self._store)
 
     def _is_respelled(self, path: bytes, changes: Entries) -> bool:
@@ -115,13 +148,18 @@ class FolderArrival:
         return exists and (listed := listed_spelling(self._log.folder, path)) != path and listed in changes
 
     def _is_from_job(self, path: bytes) -> bool:
-        status = status_of(self._log.folder / os.fsdecode(path))
-        if status is None or self._log.versions.get(path) == (status.st_size, status.st_mtime_ns):
+        if (status := status_of(self._file(path))) is None or self._log.has_written(self._locate(path)):
             return status is not None
         return any(SYSTEM.changed_at_ns(status) in period for period in self._log.list_busy_periods())
 
     def _is_as_expected(self, path: bytes) -> bool:
-        return _has_state(self._log.folder / os.fsdecode(path), self.state.find(path), self._store, self._fetch)
+        if path in self._verified and self._verified[path] == self._identify(path):
+            return True
+        return _has_state(self._file(path), self.state.find(path), self._store, self._fetch)
+
+    def _identify(self, path: bytes) -> object:
+        status = status_of(self._file(path))
+        return self.state.find(path).entry, status and (status.st_size, SYSTEM.changed_at_ns(status))
 
 
 def export_changes(
@@ -143,22 +181,17 @@ def export_changes(
             _fetch_parts(found, fetch)
             batch[path] = found.joined(store)
         if len(batch) >= _EXPORT_BATCH:
-            _commit(destination, out, batch, set(), NO_RECORD)
+            _commit(destination, out, batch, NO_RECORD)
             batch = {}
-    _commit(destination, out, batch, set(), NO_RECORD)
+    _commit(destination, out, batch, NO_RECORD)
     return missing
 
 
-def _commit(
-    destination: Destination, folder: Path, changes: Entries, staying: set[bytes], record: CompletionRecord
-) -> None:
-    seen = {}
-    for path in {part for changed in changes for part in (*parents(changed), changed)}:
-        now = describe_status(status_of(folder / os.fsdecode(path)))
-        is_kept = path in staying and now != ABSENT_ENTRY and changes[path].kind is not EntryKind.APPENDED
-        seen[path] = _OTHER_VERSION if is_kept else now
+def _commit(destination: Destination, folder: Path, changes: Entries, record: CompletionRecord) -> None:
+    paths = {part for changed in changes for part in (*parents(changed), changed)}
+    seen = {path: describe_status(status_of(folder / os.fsdecode(path))) for path in paths}
     destination.begin_next_round()
-    attempt = Attempt(changes, seen, is_home=True, keeps_conflicts=_OTHER_VERSION in seen.values(), append_only=changes)
+    attempt = Attempt(changes, seen, is_home=True, append_only=changes)
     if isinstance(outcome := destination.apply(attempt, destination.job[:6], record), Discard):
         raise ValueError(f"the job {outcome.detail}")
 

@@ -51,6 +51,7 @@ class LoggedSet(msgspec.Struct, frozen=True, omit_defaults=True):
         is_foreign: another leader made it.
         is_rejected: it did not fit the folder, so its run must be repeated.
         notes: how it was applied differently, for the user.
+        diverted: the other names that the job's versions of these paths have from now on.
     """
 
     change_set: ChangeSet
@@ -58,6 +59,7 @@ class LoggedSet(msgspec.Struct, frozen=True, omit_defaults=True):
     is_foreign: bool = False
     is_rejected: bool = False
     notes: list[str] = []
+    diverted: dict[bytes, bytes] = {}
 
 
 class LogReader:
@@ -88,7 +90,7 @@ class ChangeLog:
         runs: the latest try of each run, by its key.
         rejected: the runs that must be repeated, by their keys.
         rejected_sets: the stamps of all sets that were rejected.
-        versions: of all entries.
+        versions, diverted: of all entries.
     """
 
     def __init__(self, file: Path, folder: Path, store: BlobSource, *, may_omit: bool = False) -> None:
@@ -96,6 +98,7 @@ class ChangeLog:
         self.runs: dict[bytes, RecordedRun] = {}
         self.rejected: dict[bytes, RecordedRun] = {}
         self.versions: dict[bytes, tuple[int, int]] = {}
+        self.diverted: dict[bytes, bytes] = {}
         self.rejected_sets: set[bytes] = set()
         self._store, self._may_omit, self._reader = store, may_omit, LogReader(file)
         self._seen: set[object] = set()
@@ -117,6 +120,7 @@ class ChangeLog:
         for logged in self._reader.read():
             self._seen.add(logged.change_set.stamp)
             self.versions |= logged.versions
+            self.diverted |= logged.diverted
             if (run := logged.change_set.run) is None:
                 continue
             if logged.is_rejected:
@@ -132,6 +136,11 @@ class ChangeLog:
         if change_set.stamp in self._seen or (run := change_set.run) is None:
             return change_set.stamp in self._seen
         return run.identity in self._seen or self.find_ended(run.key, run.generation) is not None
+
+    def has_written(self, path: bytes) -> bool:
+        """Whether a file is as the job has left it."""
+        status = status_of(self.folder / os.fsdecode(path))
+        return status is not None and self.versions.get(path) == (status.st_size, status.st_mtime_ns)
 
     def find_ended(self, key: bytes, generation: int) -> RecordedRun | None:
         """The last try of a run, if the folder has it."""
