@@ -127,6 +127,11 @@ def has_missing_path(name: str, value: str) -> bool:
     return any(_is_absolute_path(part) and not _exists_here(part) for part in _list_parts(name, value))
 
 
+def describes_session(name: str) -> bool:
+    """True for a variable that differs between two terminals of one user."""
+    return name == "SHLVL" or bool(_OF_THE_SESSION.fullmatch(name) or _OF_WINDOWS.fullmatch(name))
+
+
 def describes_device(name: str) -> bool:
     """True if a variable is known to belong to a session or a tool, rather than to the user's program."""
     return any(pattern.fullmatch(name) for pattern in (_OF_THE_SESSION, _OF_TOOLS, _OF_WINDOWS))

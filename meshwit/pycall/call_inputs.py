@@ -30,6 +30,8 @@ class InputKind(enum.IntEnum):
     ARCHIVED = 3
     VARIABLE = 4
     UNKNOWN = 5
+    APPENDED = 6
+    """A file that other calls extend too, so that only its loss is noticed."""
 
 
 class CallInput(NamedTuple):
@@ -68,6 +70,8 @@ def stamp_path(kind: InputKind, path: str) -> str:
             return hash_content(os.fsencode("/".join(sorted(set(os.listdir(path)) - {"__pycache__"}))))
         if not stat.S_ISREG((status := os.stat(path)).st_mode):
             return f"type {stat.S_IFMT(status.st_mode)}"
+        if kind is InputKind.APPENDED:
+            return "filled" if status.st_size else ABSENT
         if kind is InputKind.STATUS or status.st_size > HASHED_BYTES_MAX:
             return f"{status.st_size} {status.st_mtime_ns}"
         with open(path, "rb") as file:

@@ -143,6 +143,14 @@ def test_studies_and_job_logs_do_not_replace_each_other(mesh):
     assert shell("cat jobs*.log | wc -l").stdout == "6\n"
 
 
+def test_a_repeating_job_reads_the_files_of_its_day(mesh):
+    shell = mesh.shell()
+    line = """each --every day --at "$(date -d +15sec "+%F %T")" --joblog jobs.log cp {} copy ::: a"""
+    plan = shell(f"echo old > a; {line}; echo new > a").stdout.strip()
+    wait_for(lambda: b"cp a copy" in read_files(shell.folder).get("jobs.log", b""), "the first run", *mesh.devices)
+    assert shell("cat copy").stdout == "new\n" and mesh.laptop.job(plan)["state"] == "scheduled"
+
+
 def test_a_failed_run_is_resumed(mesh):
     shell = mesh.shell()
     job = json.loads(shell("touch a c; each --detach --json 'cat {} && echo {} >> log' ::: a b c").stdout)["id"]

@@ -86,6 +86,19 @@ def test_each_kind_of_change_is_noticed(shell, place):
 
 
 @pytest.mark.long
+def test_variables_of_tools_and_appended_files_count(shell):
+    source = """
+        def name_model(n):
+            with open("used", "a") as file:
+                file.write("x")
+            return os.environ["HF_MODEL"]
+        print(json.dumps(list(meshwit.map(name_model, [1], name="model"))))
+    """
+    assert run(shell, source, "HF_MODEL=a") == ["a"] and run(shell, source, "HF_MODEL=b") == ["b"]
+    assert run(shell, source, "rm used; HF_MODEL=b") == ["b"] and (shell.folder / "used").read_text() == "x"
+
+
+@pytest.mark.long
 def test_after_a_crash_each_call_has_run_once(shell):
     source = """
         def square(n):

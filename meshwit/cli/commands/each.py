@@ -137,7 +137,6 @@ def each(
     plan: Annotated[bool, Option("--plan", help="List the files that would be sent; run nothing.")] = False,
     as_json: Annotated[bool, Option("--json", help="Print one JSON object for each run.")] = False,
     queue: JobOptions = NO_OPTIONS,
-    every: Annotated[str, Option(hidden=True)] = "",
     implied: Annotated[bool, Option("--bar", "--eta", "--progress", "--group", "--will-cite", hidden=True)] = False,
 ) -> None:
     """Run a program once per input, on all devices, with the syntax of GNU parallel.
@@ -154,12 +153,12 @@ def each(
     background, resumed = detaching.detached_folder(), CommandFolder.find_resumed()
     if resumed:
         queue = msgspec.structs.replace(queue, detach=False, at="", after="", on_end="")
+    elif queue.every:
+        queue = msgspec.structs.replace(queue, detach=True)
     with _errors(), in_process_peer():
         if (ungroup or linebuffer) and (queue.detach or queue.is_scheduled):
             hint = "watch a run with: meshwit items JOB --output N --follow"
             raise CommandError("-u and --linebuffer cannot be combined with --detach, --at or --after", hint)
-        if every:
-            raise ValueError("`each` cannot repeat: call Program.Run in a script, and use `meshwit run --every`")
         if not (background or resumed or dry_run or plan):
             confirm_borrowing(queue)
             if (queue.detach or queue.on_end) and (here or not first_running()):
@@ -236,6 +235,8 @@ def each(
             rules = _job_start.RunRules(options, queue, tries=retries, halt=halt, duplicates=duplicates)
             if isinstance(outcome := _job_start.hand_over(job, streams, rules, background), int):
                 raise click.exceptions.Exit(outcome)
+            if queue.every:
+                raise ValueError(f"the job cannot repeat, since {outcome}")
             if queue.detach and not background:
                 detaching.show_id(detaching.detach(), queue, as_json=as_json)
                 return

@@ -17,7 +17,7 @@ from meshwit.client.executor.map_results import MapResults, has_succeeded, read_
 from meshwit.client.executor.map_submission import MapSubmission
 from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import count_text
-from meshwit.model.job_environment import describes_device
+from meshwit.model.job_environment import describes_session
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView
 from meshwit.peer.delivery.private_parts import read_private_parts
@@ -57,9 +57,8 @@ class EarlierMap:
             return False
         if results.has_ended:
             return len(results.items) == len(submission.calls)
-        # Its remaining calls may read anything, and nobody checks them for a caller that leaves.
-        is_same = not options.detach or self._has_same_variables()
-        return is_same and results.job.is_home and results.details.program.folder == submission.folder
+        # Its remaining calls may have read anything, and nobody checks them for a caller that leaves.
+        return not options.detach and results.job.is_home and results.details.program.folder == submission.folder
 
     def replace(self, peer: ControlClient) -> str:
         """Start the submission with the results that are still valid, and return its id."""
@@ -85,7 +84,7 @@ class EarlierMap:
 
     def _has_same_variables(self) -> bool:
         names = {*(self._variables or ()), *self._current_variables}
-        return all(self._has_same_variable(name) for name in names if not describes_device(name))
+        return all(self._has_same_variable(name) for name in names if not describes_session(name))
 
     def _has_same_variable(self, name: str) -> bool:
         return self._variables is not None and self._variables.get(name) == self._current_variables.get(name)
@@ -117,6 +116,9 @@ def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierM
             details = (results := MapResults(RecordedJob(peer, view.id))).details
             if details.function == submission.function and set(submission.installed).issuperset(details.installed):
                 return EarlierMap(results, submission, is_latest=position == 0)
+            if view.undelivered and not details.options.is_unattended:  # its caller has moved on, so it may expire
+                results.update()
+                results.job.confirm()
     return None
 
 

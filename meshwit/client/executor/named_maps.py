@@ -15,7 +15,7 @@ from meshwit.client.console import log_warning
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedJob
 from meshwit.client.delivery.sending import await_standby, can_deliver
 from meshwit.client.executor import task_output
-from meshwit.client.executor.map_results import MapResults
+from meshwit.client.executor.map_results import MapResults, has_succeeded
 from meshwit.client.executor.map_reuse import EarlierMap, find_earlier_map, list_own_maps
 from meshwit.client.executor.map_submission import MapSubmission
 from meshwit.client.jobs.detached_job import DetachedJob
@@ -98,6 +98,8 @@ class _MapReader:
             if "cancelled" in states:
                 raise TaskError("the map was cancelled", kind="cancelled") from None
             raise
+        if not all(map(has_succeeded, results.items.values())):  # the exception is its result
+            results.job.confirm()
         values = [self._load(results, number) for number in range(len(results.details.calls))]
         results.job.confirm()
         return values

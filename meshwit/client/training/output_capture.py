@@ -13,9 +13,11 @@ from typing import Final
 
 import psutil
 
+from meshwit.peer.system.home import find_homes
 from meshwit.system import SYSTEM
 from meshwit.workspace.ahead.change_log import ChangeLog
-from meshwit.workspace.folder_listing import is_internal_name
+from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
+from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.paths import CACHE_FOLDER, status_of
 
 LOGS_PREFIX: Final = ".meshwit-train-"
@@ -38,6 +40,8 @@ class OutputCapture:
             for path, status in _walk(log.folder)
             if not any(SYSTEM.changed_at_ns(status) in period for period in periods)
         }
+        self._hidden = {path for path in self._known if "/." in f"/{path}"}
+        self._is_ignored = FolderListing(log.folder, Audience.OWNER).is_ignored
         self._stored_bytes = 0
         self._has_ended = threading.Event()
 
@@ -86,7 +90,8 @@ class OutputCapture:
             removed = gone
         else:  # an old checkpoint stays while a newer one is being written
             removed = set()
-        self._log.capture(map(os.fsencode, sorted({*changed, *removed})))
+        private = {os.fsencode(path) for path in changed if path in self._hidden or self._is_ignored(path)}
+        self._log.capture(map(os.fsencode, sorted({*changed, *removed})), withheld=private)
         self._known = {path: version for path, version in (self._known | changed).items() if path not in removed}
         self._stored_bytes += size
 
@@ -97,7 +102,7 @@ def _list_versions(folder: Path) -> dict[str, tuple[int, int]]:
 
 def _walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
     """The files and links that can be outputs."""
-    waiting = [""]
+    waiting, own = [""], {*find_homes(), undo_folder(), SYSTEM.cache_folder()}
     for prefix in waiting:
         with contextlib.suppress(OSError):
             for name in os.listdir(folder / prefix):
@@ -106,7 +111,7 @@ def _walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
                     continue
                 if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
                     yield prefix + name, status
-                elif stat.S_ISDIR(status.st_mode) and not (file / "pyvenv.cfg").exists():
+                elif stat.S_ISDIR(status.st_mode) and file not in own and not (file / "pyvenv.cfg").exists():
                     waiting.append(f"{prefix}{name}/")
 
 

@@ -14,16 +14,17 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from meshwit.file_view.support import FILE_VIEW
 from meshwit.lazy import lazy_module
-from meshwit.model.delivery import JobKind
+from meshwit.model.delivery import DeliveryTerms, JobKind
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.messages import RecordQuery
+from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -50,15 +51,23 @@ from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.journal import hold_lock, journal_path, undo_folder
 from meshwit.workspace.paths import remove_tree
 
-if TYPE_CHECKING:
-    from meshwit.peer.delivery.delivery_service import DeliveryService
-
 _served_views = lazy_module("meshwit.peer.jobs.served_views")  # these two exist only on Linux
 _sent_software = lazy_module("meshwit.file_view.sent_software")
 
 TRACE_EVERY_S: Final = 0.7
 WAIT_S: Final = 0.5
 _log = logging.getLogger(__name__)
+
+
+class DeliveryState(Protocol):
+    """What this device knows of deliveries; `DeliveryService` documents it."""
+
+    feed: RecordFeed
+
+    def folder_of(self, job: str) -> Path: ...
+    def is_pending(self, job: str) -> bool: ...
+    def find_own_terms(self, job: str) -> DeliveryTerms | None: ...
+    def find_environment(self, spec: JobSpec) -> CallerEnvironment | None: ...
 
 
 @dataclass(slots=True)
@@ -75,7 +84,7 @@ class _OpenFolder:
 class JobFolders:
     """For one peer; a `replicated_jobs.SentFolders`."""
 
-    def __init__(self, engine: JobEngine, deliveries: DeliveryService) -> None:
+    def __init__(self, engine: JobEngine, deliveries: DeliveryState) -> None:
         assert engine.replicated is not None
         self._engine, self._deliveries, self._store = engine, deliveries, engine.blobs
         self._replication = engine.replicated.replication

@@ -18,7 +18,7 @@ import msgspec
 
 import meshwit
 from meshwit.environments.caller import package_folders
-from meshwit.model.job_environment import describes_device
+from meshwit.model.job_environment import describes_session
 from meshwit.outcome import PickledError
 from meshwit.pycall.call_inputs import ABSENT, CallInput, CallTrace, InputKind, stamp_path
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
@@ -75,7 +75,7 @@ class InputWatch:
         lookup, iterate = environ.__getitem__, environ.__iter__
 
         def read_variable(variables: object, name: str | bytes) -> Any:
-            if self._is_active and not describes_device(os.fsdecode(name)):
+            if self._is_active and not describes_session(os.fsdecode(name)):
                 self._read[InputKind.VARIABLE, os.fsdecode(name)] = ABSENT
             return lookup(variables, name)
 
@@ -130,6 +130,8 @@ class InputWatch:
         self._known |= observed
         self._links += bool(new)
         outputs = [self._describe(InputKind.CONTENT, path, stamp) for path, stamp in written.items() if stamp]
+        extended = {path: stamp_path(InputKind.APPENDED, path) for path in self._appended}
+        outputs += [self._describe(InputKind.APPENDED, path, stamp) for path, stamp in extended.items() if stamp]
         return CallTrace(self._process if self._links else "", self._links, new, outputs)
 
     def _describe(self, kind: InputKind, name: str, stamp: str) -> CallInput:

@@ -11,7 +11,7 @@ import shutil
 import struct
 import time
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -183,12 +183,17 @@ class ChangeLog:
             return PathEntry(EntryKind.OMITTED, is_file=True)
         return msgspec.structs.replace(change, content=self.keep_content(change.content))
 
-    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False) -> None:
-        """Add a set with the present state of paths that were changed in the folder itself."""
+    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False, withheld: Container[bytes] = ()) -> None:
+        """Add a set with the present state of paths that were changed in the folder itself.
+
+        Args:
+            withheld: files whose content must not leave the destination.
+        """
         changes: Entries = {}
         waiting = list(dict.fromkeys(paths))
         for path in waiting:
-            changes[path] = self._read(path)
+            is_withheld = self._may_omit and path in withheld
+            changes[path] = PathEntry(EntryKind.OMITTED, is_file=True) if is_withheld else self._read(path)
             if changes[path].kind is EntryKind.FOLDER:
                 waiting += [path + b"/" + os.fsencode(name) for name in os.listdir(self.folder / os.fsdecode(path))]
             elif changes[path].kind is EntryKind.ABSENT:
