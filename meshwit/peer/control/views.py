@@ -25,7 +25,7 @@ REPLY_PREFIX: Final = "meshwit-reply-"
 RUNS: Final = ("running", "paused")
 SCHEDULED: Final = "scheduled"
 UNFINISHED: Final = (*RUNS, "interrupted", "held", SCHEDULED)
-OF_A_PROGRAM: Final = "the results of that job went straight to the command or Python program that started it"
+OF_A_PROGRAM: Final = "that job was attached to a program: the results of its tasks went to the program itself"
 
 
 class PeerView(msgspec.Struct, frozen=True, kw_only=True):
