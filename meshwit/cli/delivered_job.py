@@ -72,7 +72,7 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
             note = f"its files are in {destination}"
         elif out is not None or (fetches and job.terms.manifest is None):
             find_delivery(job.terms.kind).deliver(job, out or Path())
-            note = ""
+            note = f"its files are in {out}" if job.terms.manifest is not None else ""
         else:
             note = destination and f"its files go to {destination} on {view.submitter}; --out FOLDER writes them here"
     except OSError as reason:

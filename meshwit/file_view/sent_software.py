@@ -7,11 +7,13 @@ import glob
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
+
+from meshwit.system.mounting.shared_libraries import list_loaded_parts
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -29,6 +31,7 @@ from meshwit.workspace.paths import parents
 
 UNREAD_BYTES_MAX: Final = 4 * 10**6
 """A larger file is sent only if it was read, and not merely looked up."""
+_READ_BY_MOST: Final = (b"/etc/alternatives", b"/etc/group", b"/etc/localtime", b"/etc/nsswitch.conf", b"/etc/passwd")
 
 
 class SoftwareSurvey:
@@ -45,9 +48,9 @@ class SoftwareSurvey:
         self._handled: set[bytes] = set()
         self._offset = 0
 
-    def take(self, trace: Path) -> tuple[Entries, list[bytes]]:
+    def take(self, trace: Path, variables: Mapping[str, str]) -> tuple[Entries, list[bytes]]:
         """The entries for the paths that are new in a trace, and the read-only ones among them. Raises OSError."""
-        named = [] if self._offset else list(self._list_named())
+        named = [] if self._offset else [*self._list_named(), *self._list_programs(variables)]
         data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0]
         self._offset += len(data)
         used = [(entry[1:], entry[:1] == READ) for entry in data.split(b"\0") if entry]
@@ -75,6 +78,17 @@ class SoftwareSurvey:
                 if not real.startswith(folder + b"/"):
                     yield from map(os.path.realpath, parents(match))
                     yield real
+
+    def _list_programs(self, variables: Mapping[str, str]) -> Iterator[bytes]:
+        """The named programs, the places where a shell looks for them, and their libraries."""
+        folders = [folder for folder in os.fsencode(variables.get("PATH", "")).split(b":") if os.path.isabs(folder)]
+        library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
+        yield from map(os.path.realpath, (*_READ_BY_MOST, *folders))
+        for name in map(os.fsencode, self._manifest.programs):
+            found = next(filter(os.path.isfile, (join_path(folder, name) for folder in folders)), None)
+            if found is not None:
+                yield (program := os.path.realpath(found))
+                yield from (library for library, _ in list_loaded_parts(program, library_path, known))
 
     def _add(self, path: bytes, entries: Entries, packer: ContentPacker, *, is_read: bool) -> bool:
         known = self._manifest.entries.get(short := self._shorten(path))

@@ -14,10 +14,10 @@ from meshwit.programs.caller_folder import CallerFolder, CommandOptions
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import RunReply
 from meshwit.workspace.ahead.manifest import CallerTraits
-from meshwit.workspace.ahead.stand_in import StandIn
+from meshwit.workspace.ahead.stand_in import StandIn, is_system_path
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.folder_listing import Audience
-from meshwit.workspace.observations import ViewFaultKind
+from meshwit.workspace.observations import ViewFault, ViewFaultKind
 from meshwit.workspace.paths import shown
 
 
@@ -52,6 +52,12 @@ class AwayFolder(CallerFolder):
         """A reply with the paths of the stand-in for those of the caller. Raises UnsentPathError."""
         root, observed = self._stand_in.root, reply.observations
         if observed and observed.fault and observed.fault.kind is ViewFaultKind.PRIVATE:
+            if is_system_path(observed.fault.path) and not self._stand_in.has_own_software:
+                # A copy, with the device's own packages, may do.
+                detail = f"needed {shown(observed.fault.path)}, which only the submitter's view has"
+                return replace(
+                    reply, observations=replace(observed, fault=ViewFault(ViewFaultKind.UNSUPPORTED, detail))
+                )
             raise UnsentPathError(shown(self._stand_in.shorten(observed.fault.path)))
         for path in (*reply.missed, *reply.changes):
             if self._stand_in.find_unsent(path):

@@ -35,3 +35,24 @@ def test_a_bare_standby_has_the_programs_and_settings_of_the_submitter():
         mesh.wait_for_delivery(job)
         assert shell("cat ~/out/*").stdout.split() == [str(n * (100 if n == 19 else 2)) for n in range(10, 26)]
         assert shell("sort log").stdout.split() == list(map(str, range(10, 26)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("is_bare", "late"), [(True, "gzip -k {}"), (False, "env gzip -k {}")], ids=["named", "installed"]
+)
+def test_a_program_that_no_run_has_reached_yet(is_bare, late):
+    with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=is_bare)) as desk:
+        mesh = LaptopMesh(desk.devices, desk.shell)
+        shell = mesh.shell()
+        waiting = "while [ $(date +%s) -lt $UNTIL ]; do sleep 1; done"
+        line = f"echo a > a; echo b > b; UNTIL=$(date -d +25sec +%s) each --detach '{waiting}; {late}' ::: a b"
+        submitted = shell(line)
+        assert "no run has ended yet" in submitted.stderr
+        mesh.switch_off()
+        job = submitted.stdout.strip()
+        view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+        assert view["state"] == "completed", view["held_question"]
+        mesh.switch_on()
+        mesh.wait_for_delivery(job)
+        assert shell("zcat a.gz b.gz").stdout == "a\nb\n"

@@ -51,7 +51,7 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "queue", waiting_text(job.waiting, job.starts_at)
     if job.undelivered:
         due = "fetched" if job.kind == "map" else f"delivered to {job.submitter}"
-        kept = f"not {due} yet, and kept until then; to fetch them: meshwit result {job.id}"
+        kept = f"not {due} yet, and kept until then; to fetch them: meshwit result {job.id} --out FOLDER"
         yield "results", "arriving on this device" if job.is_arriving else kept
     yield "note" if job.undelivered else "schedule", one_line(job.note, 400)
     yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""

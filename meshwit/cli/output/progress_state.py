@@ -13,6 +13,8 @@ from meshwit.lang.control import Failure
 from meshwit.model.warning_groups import WarningGroups
 
 _NOTE_CHARS = 2000
+_PLAIN_NAMES = {"Program.RunInput": "runs", "Python.CallStored": "calls"}
+"""For the activities of scripts that meshwit writes itself."""
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
 
@@ -122,7 +124,7 @@ class ProgressState(msgspec.Struct):
 
     def _begin(self, event: events.StepStarted) -> None:
         self.steps.pop(event.step, None)  # a step that is reported again moves to the end
-        self.steps[event.step] = ShownStep(one_line(event.activity, _NAME_CHARS), event.line, event.total, event.at)
+        self.steps[event.step] = ShownStep(_name_activity(event.activity), event.line, event.total, event.at)
         if len(self.steps) > _STEPS_KEPT:
             ended = (number for number, step in self.steps.items() if step.ended_at is not None)
             self.steps.pop(next(ended, event.step))
@@ -141,7 +143,7 @@ class ProgressState(msgspec.Struct):
 
 def part_done(step: ShownStep, lanes: Iterable[events.Lane]) -> float:
     """A step's finished items, plus the progress reported by running ones."""
-    running = sum(lane.fraction or 0 for lane in lanes if lane.activity == step.activity)
+    running = sum(lane.fraction or 0 for lane in lanes if _name_activity(lane.activity) == step.activity)
     return min(step.done + running, step.total)
 
 
@@ -185,7 +187,7 @@ def estimate_text(remaining_s: float | None, low_s: float | None, high_s: float 
 
 def failure_text(failure: Failure) -> str:
     """A failure in one line: the activity, the item and the reason."""
-    where = one_line(failure.activity, _NAME_CHARS) or "the job"
+    where = _name_activity(failure.activity) or "the job"
     if failure.item is not None:
         where += f", item {failure.item}"
     if failure.item_text:
@@ -204,7 +206,7 @@ def lane_text(lane: events.Lane) -> str:
         return one_line(lane.state, _NAME_CHARS)
     item = [] if lane.item is None else [f"item {lane.item}"]
     done = [] if lane.fraction is None else [f"{lane.fraction:.0%}"]
-    return ", ".join([one_line(lane.activity, _NAME_CHARS), *item, *done])
+    return ", ".join([_name_activity(lane.activity), *item, *done])
 
 
 def shortened(text: str) -> str:
@@ -216,5 +218,9 @@ def shortened(text: str) -> str:
 
 
 def _source(event: events.Printed) -> str:
-    activity = one_line(event.activity, _NAME_CHARS)
+    activity = _name_activity(event.activity)
     return activity if event.item is None else f"{activity}, item {event.item}"
+
+
+def _name_activity(activity: str) -> str:
+    return _PLAIN_NAMES.get(activity) or one_line(activity, _NAME_CHARS)

@@ -35,8 +35,9 @@ from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.paths import shown
 
-SOFTWARE_S: Final = 20.0
-"""How long a command waits for the programs of the first runs to be sent. They follow in any case."""
+FIRST_RUN_S: Final = 10.0
+SOFTWARE_S: Final = 300.0
+"""How long a command waits for a first run to start, and for its programs to be sent. They follow in any case."""
 OWN_PROGRAMS: Final = "runs need their programs installed on another device, or else wait for this one"
 
 
@@ -96,18 +97,26 @@ def await_folder(
     peer: ControlClient, job: str, say: Callable[[str], None], *, runs_programs: bool, is_scheduled: bool
 ) -> None:
     """As `await_standby`. It also waits for the programs of the first runs, and says what a standby lacks."""
-    deadline, is_traced, lacks = time.monotonic() + SOFTWARE_S, False, ""
-    while runs_programs and (view := peer.call(f"jobs/{job}/sending", SendingView)).awaits_software:
-        is_traced = True
-        if time.monotonic() > deadline or not (view.stored or view.receiving):
-            lacks = f"its programs follow once they have started here; until then, {OWN_PROGRAMS}"
+    began, is_reported = time.monotonic(), False
+    view = first = peer.call(f"jobs/{job}/sending", SendingView)
+    while runs_programs and view.awaits_software and (view.stored or view.receiving):
+        if (waited_s := time.monotonic() - began) > (SOFTWARE_S if view.is_sending_software else FIRST_RUN_S):
             break
+        if waited_s > REPORT_EVERY_S and view.is_sending_software and not is_reported:
+            say("sending the programs and libraries that the first runs use")
+            is_reported = True
         time.sleep(POLL_S)
-    if await_standby(peer, job, say):
-        if is_scheduled:
-            say("if this device is off at the start, the job uses its files as they are now")
-        if runs_programs and (lacks or not is_traced):
-            say(lacks or f"without this device, {OWN_PROGRAMS}")
+        view = peer.call(f"jobs/{job}/sending", SendingView)
+    if not await_standby(peer, job, say):
+        return
+    if is_scheduled:
+        say("if this device is off at the start, the job uses its files as they are now")
+    if runs_programs and view.awaits_software:
+        say(f"its programs are sent while its first runs work here; until then, {OWN_PROGRAMS}")
+    elif runs_programs and not first.awaits_software:
+        say(f"without this device, {OWN_PROGRAMS}")
+    elif runs_programs and not any(listed.done for listed in peer.jobs_like(job)):
+        say("no run has ended yet: software that runs load later is sent only if this device is on until one has")
 
 
 def _find_predecessor(name: str, peer: ControlClient) -> JobView | None:

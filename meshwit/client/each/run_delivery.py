@@ -216,6 +216,8 @@ def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> 
     if details.records.table:
         say(f"the results are in {os.fsdecode((_find_chosen(job) or details.records).table)}")
     if job.state is JobState.COMPLETED or (halting.is_reached and job.state is JobState.FAILED):
+        if halting.failed and halting.exit_code:
+            say(f"to run what has not succeeded: meshwit resume {job.id}")
         return halting.exit_code
     error = job.error.replace("`Program.RunInput`", "the command") or "the job was cancelled"
     say(f"{error}; to continue: meshwit resume {job.id}")

@@ -87,6 +87,8 @@ def submit_runs(
     late = (os.path.realpath(path) for path in (records.joblog.removeprefix(b"+"), records.table) if path)
     late_paths = [path.replace(os.sep.encode(), b"/").removeprefix(manifest.folder + b"/") for path in late]
     manifest = msgspec.structs.replace(manifest, late_paths=late_paths, has_unknown_outputs=bool(records.results))
+    programs = CommandNeeds(os.fsdecode(plan.text), Path.cwd(), os.environ).programs
+    manifest = msgspec.structs.replace(manifest, programs=list(filter(str.isascii, programs)))
     terms = add_folder(DeliveryTerms(JobKind.EACH, details=stored), manifest, queue, peer, say)
     parts = queue.requires, require_local_paths(plan.local_paths).removesuffix(" and not home")
     requires = " and ".join(f"({part})" for part in parts if part)

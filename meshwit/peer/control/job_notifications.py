@@ -133,7 +133,7 @@ class JobNotifier:
             changed = False
             for each in waiting:
                 found = known.get(each.job) or next((one for one in await self._jobs.jobs(each.job)), None)
-                if found is not None and found.is_arriving:
+                if found is not None and (found.is_arriving or _continues_here(found)):
                     continue
                 if found is not None and found.state in TOLD and found.state != each.told:
                     each.told = found.state
@@ -146,6 +146,11 @@ class JobNotifier:
             if changed:
                 self._save()
             await asyncio.sleep(LOOK_EVERY_S)
+
+
+def _continues_here(job: JobView) -> bool:
+    """Whether a job is only held for its submitter, which is the device that notifies."""
+    return job.state == "held" and bool(job.kind) and not job.to_decide
 
 
 def check_target(target: str) -> None:
@@ -162,7 +167,9 @@ def check_target(target: str) -> None:
 async def tell(how: str, job: JobView, folder: str = "") -> None:
     """Report a job's outcome; a command runs in the folder. Failures are logged."""
     took = f"{job.elapsed_s:.0f} s"
-    text = f"{job.name} is held: {job.held_question}" if job.state == "held" else f"{job.name} {job.state} after {took}"
+    text = (
+        f"{job.label} is held: {job.held_question}" if job.state == "held" else f"{job.label} {job.state} after {took}"
+    )
     if job.failed and job.state == "completed":
         text += f"; {job.failed:,} {'item was' if job.failed == 1 else 'items were'} skipped"
     facts = {"id": job.id, "name": job.name, "state": job.state, "file": job.file, "text": text}

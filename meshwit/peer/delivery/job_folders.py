@@ -144,6 +144,12 @@ class JobFolders:
         opened = self._open.get(job)
         return opened is not None and opened.tracing is not None and not opened.has_sent_software
 
+    def is_sending_software(self, job: str) -> bool:
+        """Whether that has begun."""
+        opened = self._open.get(job)
+        trace = opened and opened.tracing and not opened.tracing.done() and opened.setup.trace
+        return bool(trace and trace.exists() and self.awaits_software(job))
+
     def _describe(self, spec: JobSpec, epoch: int, replay: Replay | None) -> FolderSetup:
         engine, place = self._engine, self._deliveries.folder_of(spec.id)
         is_home = spec.submitter == engine.me
@@ -232,7 +238,7 @@ class JobFolders:
         return _sent_software.SoftwareSurvey(manifest, exported, self._store, self._find_room())
 
     def _take_software(self, survey: Any, setup: FolderSetup) -> ChangeSet:
-        entries, read_only = survey.take(setup.trace)
+        entries, read_only = survey.take(setup.trace, setup.variables)
         profile = _served_views.describe_caller(self._engine.me, os.fsencode(setup.folder), setup.variables)
         encoded = msgspec.msgpack.encode(msgspec.structs.replace(profile, variables={}))
         software = SoftwareManifest(entries, read_only, str(self._engine.capabilities["arch"]), encoded)

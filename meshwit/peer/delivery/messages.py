@@ -87,6 +87,7 @@ class SendingView(msgspec.Struct, frozen=True):
         refused: why these cannot.
         is_over: the job has ended, so nothing needs to be sent.
         awaits_software: the programs that its first runs use, if it has any, have yet to follow.
+        is_sending_software: those runs have started.
     """
 
     total_bytes: int = 0
@@ -95,6 +96,7 @@ class SendingView(msgspec.Struct, frozen=True):
     refused: dict[str, str] = {}
     is_over: bool = False
     awaits_software: bool = False
+    is_sending_software: bool = False
 
 
 def delivery_folder(profile: Path, job: str) -> Path:

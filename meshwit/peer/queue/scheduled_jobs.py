@@ -147,7 +147,11 @@ class ScheduledJobs:
         """Which other devices have the inputs of a job that was submitted here."""
         if not self.is_waiting(job):
             view = await self.deliveries.sending.describe_job(job)
-            return msgspec.structs.replace(view, awaits_software=self.deliveries.folders.awaits_software(job))
+            return msgspec.structs.replace(
+                view,
+                awaits_software=self.deliveries.folders.awaits_software(job),
+                is_sending_software=self.deliveries.folders.is_sending_software(job),
+            )
         spec = (await self._payload(job)).spec  # first, since keepers may change meanwhile
         others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}
         return await self.deliveries.sending.describe(

@@ -101,6 +101,7 @@ class RecordedRuns(StepRuns):
     def _prepare_run(self, number: int, course: RunCourse, audience: Audience) -> PreparedRun:
         setup, is_alone = self._setup, number in self._isolated or self.limit(2) == 1
         self._folder.is_unrestricted |= self._context.stand_in is not None
+        self._folder.view = self._folder.view if course.may_view else None
         if is_alone:
             self._folder.refresh()
         prepared = super()._prepare_run(number, course._replace(has_company=not is_alone), audience)
@@ -230,6 +231,7 @@ class InputRuns(RecordedRuns):
     def __init__(self, context: Context, step: RecordedStep, setup: FolderSetup, log: ChangeLog) -> None:
         super().__init__(context, step, setup, log)
         self._plan = unpack(step.arguments_of(0), CommandPlan)
+        self._settlement.policy.requires_view = bool(self._plan.view and self._plan.view.is_required)
         self._tries_max, self._halting = self._plan.tries, Halting(self._plan.halt)
         self.is_ordered = self._plan.jobs == 1 or self._halting.when != "never"
         self._halt: tuple[int, str] | None = None

@@ -61,6 +61,7 @@ class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):
         late_paths: outputs that only delivery writes, such as a job log.
         has_unknown_outputs: there are further such outputs.
         protects_edits: results of scripts that the user has edited are omitted, since only this device knows them.
+        programs: those that its command names, which a first run may reach only late.
     """
 
     folder: bytes
@@ -72,6 +73,7 @@ class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):
     late_paths: list[bytes] = []
     has_unknown_outputs: bool = False
     protects_edits: bool = False
+    programs: list[str] = []
 
 
 def store_manifest(manifest: msgspec.Struct, store: BlobSource) -> StoredContent:

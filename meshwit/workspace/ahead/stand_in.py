@@ -29,6 +29,7 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
         caller_folder: the job's folder below that, as an absolute path.
         unsent: by the paths that changes have.
         arch, profile, read_only: see `SoftwareManifest`; empty if there is none.
+        has_own_software: that has files of the caller which no system package provides.
     """
 
     root: bytes
@@ -38,6 +39,7 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
     arch: str = ""
     profile: bytes = b""
     read_only: set[bytes] = set()
+    has_own_software: bool = False
 
     @cached_property
     def folder(self) -> Path:
@@ -86,8 +88,20 @@ def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software
     stand_in = StandIn(os.fsencode(root), caller_folder, unsent, state.manifest.traits)
     if software is not None:
         stand_in = replace(stand_in, arch=software.arch, profile=software.profile, read_only=state.read_only)
+        files = (path for path, found in state.paths.items() if found.entry.kind is EntryKind.FILE)
+        added = (path for path in files if path not in state.changed and not _was_sent(path, state))
+        stand_in = replace(stand_in, has_own_software=not all(map(is_system_path, added)))
     root.with_name(_DESCRIPTION).write_bytes(msgspec.msgpack.encode(stand_in))
     return stand_in
+
+
+def is_system_path(path: bytes) -> bool:
+    """Whether a path belongs to the packages of a Linux system."""
+    return (path + b"/").startswith((b"/usr/", b"/etc/", b"/lib", b"/bin/", b"/sbin/")) and b"/local/" not in path
+
+
+def _was_sent(path: bytes, state: FolderState) -> bool:
+    return path in state.manifest.entries and state.manifest.entries[path].kind is EntryKind.FILE
 
 
 def _list_reachable(state: FolderState, *, with_outside: bool) -> Iterator[tuple[bytes, PathState]]:

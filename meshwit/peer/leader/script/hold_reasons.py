@@ -5,6 +5,7 @@ It does if run-once items may have run, or if the next activity uses another dev
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -84,10 +85,13 @@ def files_elsewhere(
 def waits_for_submitter(steps: Sequence[StepRun], submitter: str) -> Failure:
     """Name what the parked items of these steps need."""
     parked = [(step, item, reason) for step in steps for item, reason in sorted(step.parked.items())]
-    named = [
-        f"{'it' if step.single else step.item_text(item)} {one_line(reason, 200)}"
-        for step, item, reason in parked[:ITEMS_NAMED_MAX]
-    ]
+    first_with = {reason: (step, item) for step, item, reason in reversed(parked)}
+    counts = Counter(reason for *_, reason in parked)
+    named = []
+    for reason, count in counts.most_common(ITEMS_NAMED_MAX):
+        step, item = first_with[reason]
+        alike = f" (as for {count - 1:,} more)" if count > 1 else ""
+        named.append(f"{'it' if step.single else step.item_text(item)} {one_line(reason, 200)}{alike}")
     subject = f"{count_text(len(parked), 'item')} {'waits' if len(parked) == 1 else 'wait'}"
     return Failure(f"{subject} for {submitter or 'the submitter'}: {'; '.join(named)}", steps[0].span)
 
