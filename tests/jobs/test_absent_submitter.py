@@ -151,6 +151,18 @@ def test_a_repeating_job_reads_the_files_of_its_day(mesh):
     assert shell("cat copy").stdout == "new\n" and mesh.laptop.job(plan)["state"] == "scheduled"
 
 
+def test_a_receipt_that_missed_the_bulletin_is_posted_again(mesh):
+    job = mesh.shell()("each --detach touch ::: a").stdout.strip()
+    mesh.wait_for_delivery(job)
+    mesh.switch_off(*mesh.devices)
+    for device in mesh.devices:
+        for file in device.home.glob("peers/*/bulletin.sqlite*"):
+            file.unlink()
+    mesh.switch_on()
+    for device in mesh.devices:
+        mesh.wait(job, lambda view: not view["undelivered"], device)
+
+
 def test_a_failed_run_is_resumed(mesh):
     shell = mesh.shell()
     job = json.loads(shell("touch a c; each --detach --json 'cat {} && echo {} >> log' ::: a b c").stdout)["id"]

@@ -221,7 +221,11 @@ class DeliveryService:
 
     def _expect(self, due: _DueResults, leader: PeerId) -> None:
         engine = self._engine
-        if due.submitter != engine.me or due.epoch <= self._find_delivered_epoch(due.job, engine.me):
+        if due.submitter != engine.me or due.epoch <= self._find_posted_epoch(due.job, engine.me):
+            return
+        if due.epoch <= (delivered := self._find_delivered_epoch(due.job, engine.me)):
+            # This peer was killed before its bulletin had stored the receipt.
+            asyncio.get_running_loop().call_soon(self._post, f"delivered:{due.job}", delivered)
             return
         own = read_state(self.folder_of(due.origin) / _TERMS_FILE, _OwnSubmission)
         if own is not None and own.terms.is_private and due.job == due.origin:
