@@ -132,7 +132,7 @@ def test_an_option_that_may_be_meant_for_a_parameter_is_told(cli, script):
     assert "--param.out  String" in described
     assert {
         each.replace("-", "_") for each in re.findall(r"^  --([a-z-]+)", described.split("Parameters")[0], re.M)
-    } == {*OPTIONS, *JOB_OPTIONS}
+    } == {*OPTIONS, *JOB_OPTIONS, "resource"} - {"resources"}  # the repeatable flag is in the singular
 
 
 def test_another_job_of_the_file(cli, script):
