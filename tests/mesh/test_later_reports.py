@@ -61,7 +61,7 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
         assert ("a word of the script" in done.stderr) is ("--quiet" not in command)
     assert [each["item_text"] for each in json.loads(device.tell("result", id, "--json"))["skipped"]] == ["gone.txt"]
     assert "completed, 1 skipped" in device.tell("jobs")
-    assert "1 item; see: meshwit logs" in device.tell("status", id)
+    assert f"1 item; see: meshwit items {id}, or meshwit logs {id}" in device.tell("status", id)
 
     resumed = device.run("resume", id).stderr
     assert (
