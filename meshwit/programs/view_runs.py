@@ -16,8 +16,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from meshwit.file_view.traced_files import TracedFiles
-
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.bench.capabilities import find_arch
@@ -27,6 +25,7 @@ from meshwit.file_view.mounted_view import MountedView, ViewShape, find_exempt
 from meshwit.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
 from meshwit.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.file_view.support import SWITCH_VARIABLE, NoViewError, ViewAccess
+from meshwit.file_view.traced_files import TracedFiles
 from meshwit.programs.messages import RunReply
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_host import RunHost, adopt_all_variables

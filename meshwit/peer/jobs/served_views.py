@@ -16,9 +16,6 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from meshwit.file_view.sent_software import StandInFiles
-from meshwit.workspace.ahead.stand_in import find_stand_in
-
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.file_view.call_commits import CallCommits
@@ -37,6 +34,7 @@ from meshwit.file_view.queries import (
     ViewFaultError,
     ViewQuery,
 )
+from meshwit.file_view.sent_software import StandInFiles
 from meshwit.file_view.support import RECALL_VARIABLE, is_wanted
 from meshwit.file_view.view_variables import select_shared
 from meshwit.model.ids import PeerId
@@ -53,6 +51,7 @@ from meshwit.programs.view_runs import find_shell
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import list_instruction_sets
 from meshwit.system.mounting.local_services import find_listener
+from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.journal import undo_folder
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 

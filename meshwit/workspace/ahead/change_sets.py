@@ -11,7 +11,7 @@ import shutil
 import tempfile
 import uuid
 from collections.abc import Iterable, Iterator
-from typing import BinaryIO, NamedTuple
+from typing import Any, BinaryIO, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -121,7 +121,8 @@ class PathState(NamedTuple):
         """The entry with all of its content. Raises OSError."""
         if not self.appended:
             return self.entry
-        with tempfile.TemporaryFile() as file:
+        with tempfile.TemporaryFile() as temporary:
+            file: Any = temporary  # on Windows, a wrapper that acts as a BinaryIO
             self.write(file, store)
             file.seek(0)
             return replace(self.entry, content=stored(store.put_open(file, self.entry.size)))
