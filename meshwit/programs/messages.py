@@ -101,7 +101,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         error: why it has no result of its own, such as a timeout.
         missed: omitted paths that it tried to use.
         left_processes: processes outlived it, and were killed.
-        was_group_killed: some of those were in its process group, and so no daemons. They may have had work to finish.
+        was_group_killed: some of those were not detached servers, and may have had work to finish.
         proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device; see also `derive_view_proof`.
         observations: if it ran in a file view.
         why_no_view: why a device that should have mounted one could not.

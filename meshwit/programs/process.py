@@ -13,21 +13,17 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, Protocol
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
-from meshwit.lazy import lazy_module
+from meshwit.programs.left_processes import await_idle, name_unfinished, select_living
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
 
-_psutil = lazy_module("psutil")
+if TYPE_CHECKING:
+    import psutil
 
-_POLL_S: Final = 0.01
 TERMINATE_S: Final = 0.5
 """Between the request to end, at a timeout, and the kill."""
-LINGER_S: Final = 3.0
-"""Time for processes that outlive the shell, such as those of `> >(gzip > log.gz)`. It starts again while they work."""
-BUSY_SHARE_MIN: Final = 0.05
-"""Of one core. An idle server or a monitor that the command has not stopped uses less."""
 
 
 class ProcessEnd(NamedTuple):
@@ -35,8 +31,10 @@ class ProcessEnd(NamedTuple):
 
     code: int
     timed_out: bool
-    left_processes: bool
-    was_group_killed: bool
+    left_processes: bool = False
+    was_group_killed: bool = False
+    unfinished: str = ""
+    """The name of a killed process that may have had work left."""
 
 
 class RunningProcess(Protocol):
@@ -54,7 +52,9 @@ class Spawner(Protocol):
     def spawn(
         self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str], descriptors: Sequence[int]
     ) -> RunningProcess: ...
-    def end_descendants(self, linger_s: float) -> bool: ...
+    def check_descendants(self) -> bool: ...
+    def list_descendants(self) -> list[psutil.Process]: ...
+    def kill_descendants(self) -> None: ...
 
 
 @lru_cache(8)
@@ -120,41 +120,29 @@ def run_process(
             stack.callback(timer.cancel)
         deadline = time.monotonic() + (timeout_s or math.inf)
         code = process.wait()
-        until = time.monotonic() + (LINGER_S if code >= 0 else 0)
-        is_left = was_group_killed = code >= 0 and _await_group(process.pid, deadline, timed_out)
-        if launcher is not None:  # it also finds those that have left the group
-            is_left = launcher.end_descendants(max(_POLL_S, until - time.monotonic()))
-        elif SYSTEM.group_exists(process.pid):
-            SYSTEM.end_group(process.pid, force=True)
-        return ProcessEnd(
-            code, timed_out.is_set(), left_processes=is_left and code >= 0, was_group_killed=was_group_killed
+        return _end_remaining(process.pid, launcher, ProcessEnd(code, timed_out.is_set()), deadline)
+
+
+def _end_remaining(group: int, launcher: Spawner | None, end: ProcessEnd, deadline: float) -> ProcessEnd:
+    """Let the remaining processes finish, or kill them. A launcher also finds those that have left the group."""
+    any_exist = launcher.check_descendants if launcher else partial(SYSTEM.group_exists, group)
+    list_all = launcher.list_descendants if launcher else partial(SYSTEM.list_group, group)
+    is_late = end.code >= 0 and not await_idle(any_exist, list_all, deadline)
+    if not any_exist():
+        return end
+    if end.code >= 0 and (left := select_living(list_all())):
+        unfinished = name_unfinished(left)
+        end = end._replace(
+            timed_out=end.timed_out or is_late,
+            left_processes=True,
+            was_group_killed=bool(unfinished or select_living(SYSTEM.list_group(group))),
+            unfinished=unfinished,
         )
-
-
-def _await_group(group: int, deadline: float, timed_out: threading.Event) -> bool:
-    """Wait until a process group has ended or is idle. Returns whether processes are left."""
-    used: dict[int, float] = {}
-    due = time.monotonic() + LINGER_S
-    while SYSTEM.group_exists(group):
-        if time.monotonic() > due:
-            before, used, due = used, _measure_group(group), time.monotonic() + LINGER_S
-            if sum(seconds - before.get(pid, 0.0) for pid, seconds in used.items()) < BUSY_SHARE_MIN * LINGER_S:
-                return bool(used)
-            if time.monotonic() > deadline:
-                timed_out.set()
-                return True
-        time.sleep(_POLL_S)
-    return False
-
-
-def _measure_group(group: int) -> dict[int, float]:
-    """The processor time of each living member, including that of its ended children."""
-    used = {}
-    for member in SYSTEM.list_group(group):
-        with contextlib.suppress(_psutil.Error, OSError):
-            if member.status() != _psutil.STATUS_ZOMBIE:
-                used[member.pid] = sum(member.cpu_times()[:4])
-    return used
+    if launcher is None:
+        SYSTEM.end_group(group, force=True)
+    else:
+        launcher.kill_descendants()
+    return end
 
 
 @contextlib.contextmanager

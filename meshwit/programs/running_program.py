@@ -89,7 +89,12 @@ class RunningProgram:
             proof=self.proof,
             missing_locales=self.missing_locales,
         )
-        return reply.failed(f"timed out after {request.timeout_s:g} s") if ended.timed_out else reply
+        if ended.timed_out:
+            return reply.failed(f"timed out after {request.timeout_s:g} s")
+        if ended.unfinished and not reply.status:
+            cause = f"it left {ended.unfinished} running, which had to be killed"
+            return reply.failed(f"{cause}; end the command with `wait`, or stop that process")
+        return reply
 
     def add_output(self, reply: RunReply, private: Path, roots: tuple[bytes, bytes] | None = None) -> RunReply:
         """Move its output into the reply, with the first of the `roots` replaced by the second. Raises OSError."""

@@ -114,7 +114,7 @@ def test_what_a_view_lacks_is_done_without_one(both):
 
 @long
 def test_processes_that_leave_their_group_are_ended(away, desk):
-    done = away("each 'setsid sleep 600.5 > /dev/null 2>&1 & : {}' ::: 1")
+    done = away("each 'setsid sleep 600.5 > /dev/null 2>&1 & : {}' ::: 1", 1)
     assert "processes that it left running were killed" in done.stderr and not list_processes(desk, "600.5")
 
 

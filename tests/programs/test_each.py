@@ -148,7 +148,7 @@ def test_ctrl_c_kills_runs_and_keeps_their_new_files(elsewhere):
 @long
 def test_programs_that_fork_hang_or_want_a_terminal(elsewhere):
     lines = "'sleep 602 & touch a' 'trap \"\" TERM; setsid sleep 602 & touch b; sleep 602' 'read x < /dev/tty'"
-    errors = elsewhere(f"each --timeout 2 ::: {lines}", 2).stderr
+    errors = elsewhere(f"each --timeout 2 ::: {lines}", 3).stderr
     assert "left running were killed" in errors and "timed out after 2 s" in errors and "/dev/tty" in errors
     assert set(elsewhere.files()) == {"a", "b"}
     wait_for(lambda: not sleeping("602"), "all are killed")

@@ -428,3 +428,22 @@ def test_a_process_that_outlives_its_shell_finishes_its_work(shell):
 def test_an_input_stays_if_its_reader_is_killed(shell, command):
     assert "had to be killed" in shell(f"echo 1 > a; each '{command} rm {{}}' ::: a", 1).stderr
     assert shell.files() == {"a": b"1\n"}
+
+
+@long
+@pytest.mark.parametrize("view", ["on", "off"])
+@pytest.mark.parametrize("rest", ["(sleep 60; echo b) >> {} &", "(sleep 60; echo b >> {}) &", "(sleep 60; echo b) &"])
+def test_a_run_fails_if_its_background_work_is_cut_short(shell, view, rest):
+    assert (
+        "it left sleep running"
+        in shell(f"MESHWIT_FILE_VIEW={view} meshwit each 'echo a > {{}}; {rest}' ::: x", 1).stderr
+    )
+    assert shell.files() == {"x": b"a\n"}
+
+
+@long
+@pytest.mark.parametrize("view", ["on", "off"])
+def test_a_run_may_leave_its_server_running(shell, view):
+    server = "python3 -u -m http.server -b 127.0.0.1 0 > {} & until test -s {}; do sleep 0.1; done"
+    assert "were killed" in shell(f"MESHWIT_FILE_VIEW={view} meshwit each '{server}' ::: log").stderr
+    assert shell.files()["log"].startswith(b"Serving")

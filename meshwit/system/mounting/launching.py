@@ -10,15 +10,19 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from meshwit.system import SYSTEM
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting import launcher
+
+if TYPE_CHECKING:
+    import psutil
 
 PROBE_S: Final = 20.0
 RESTRICTION: Final = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
@@ -125,15 +129,18 @@ class LauncherLink:
         _, code, self.has_descendants, self.has_sigill = launcher.receive_message(self._channel)[0]
         return int(code)
 
-    def end_descendants(self, linger_s: float) -> bool:
-        """Kill the processes that outlive the last program by this time. Returns whether there were any."""
-        until = time.monotonic() + linger_s
-        while self.has_descendants and time.monotonic() < until:
-            time.sleep(0.01)
-            self.has_descendants = self._ask(("count",))[0][1]
-        if self.has_descendants:
-            self._ask(("clear",))
+    def check_descendants(self) -> bool:
+        """Whether processes of the last program are still running."""
+        self.has_descendants = self.has_descendants and self._ask(("count",))[0][1]
         return self.has_descendants
+
+    def list_descendants(self) -> list[psutil.Process]:
+        """Those processes, if this link has started the launcher."""
+        return SYSTEM.descendants(self._process.pid) if self._process else []
+
+    def kill_descendants(self) -> None:
+        """Kill those processes."""
+        self._ask(("clear",))
 
     def _ask(self, message: tuple[Any, ...], descriptors: Sequence[int] = ()) -> tuple[tuple[Any, ...], list[int]]:
         launcher.send_message(self._channel, message, descriptors)
