@@ -99,6 +99,42 @@ def test_variables_of_tools_and_appended_files_count(shell):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("file", "descriptor"),
+    [
+        ("data/1", 'ctypes.CDLL(None).open(f"data/{n}".encode(), 0)'),
+        ("run1.bin", 'ctypes.CDLL(None).open(("run%d.bin" % n).encode(), 0)'),
+        ("large", 'os.open("large", 0)'),
+    ],
+    ids=["folder", "suffix", "large"],
+)
+def test_a_change_that_keeps_size_and_time_is_noticed(shell, file, descriptor):
+    source = f"""
+        import ctypes
+        def read(n):
+            return os.read({descriptor}, 1).decode(), uuid.uuid4().hex
+        print(json.dumps(next(meshwit.map(read, [1], name="hidden", requires="home"))))
+    """
+    write = f"mkdir -p data; echo $LETTER > {file}; truncate -s 20M {file}; touch -d 2020-01-01 {file};"
+    first = run(shell, source, f"LETTER=a; {write}")
+    assert first[0] == "a" and run(shell, source) == first
+    assert run(shell, source, f"LETTER=b; {write}")[0] == "b"
+
+
+@pytest.mark.long
+def test_answers_of_a_server_are_not_reused(shell):
+    source = """
+        import socket, threading
+        server = socket.create_server(("127.0.0.1", 8123))
+        threading.Thread(target=lambda: server.accept()[0].send(open("answer", "rb").read()), daemon=True).start()
+        def ask(port):
+            return int(socket.create_connection(("127.0.0.1", port)).recv(9))
+        print(next(meshwit.map(ask, [8123], name="server", requires="home")))
+    """
+    assert [run(shell, source, f"echo {number} > answer;") for number in (1, 2)] == [1, 2]
+
+
+@pytest.mark.long
 def test_after_a_crash_each_call_has_run_once(shell):
     source = """
         def square(n):

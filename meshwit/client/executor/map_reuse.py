@@ -23,6 +23,7 @@ from meshwit.peer.control.views import JobView
 from meshwit.peer.delivery.private_parts import read_private_parts
 from meshwit.pycall.call_inputs import CallInput, InputCheck, InputKind, stamp_path
 from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
+from meshwit.system import SYSTEM
 
 EARLIER_MAX: Final = 5
 """Maps of one name that are compared. Each may have to be fetched from another device."""
@@ -31,7 +32,8 @@ EARLIER_MAX: Final = 5
 class EarlierMap:
     """A map with the same function as a submission. Methods raise PeerError."""
 
-    def __init__(self, results: MapResults, submission: MapSubmission, *, is_latest: bool) -> None:
+    def __init__(self, results: MapResults, submission: MapSubmission, *, is_latest: bool, started: float) -> None:
+        self._started_ns = int(started * 10**9)
         self.results, self._submission, self._is_latest = results, submission, is_latest
         parts = read_private_parts(results.job.state_folder)
         self._variables = parts.environment.variables if parts and parts.environment else None
@@ -96,7 +98,12 @@ class EarlierMap:
         if observed.kind is InputKind.ARCHIVED:
             return submission.archived.get(name) == observed.stamp
         path = os.path.join(submission.folder, name)
-        return observed.kind is not InputKind.UNKNOWN and stamp_path(observed.kind, path) == observed.stamp
+        if observed.kind is InputKind.UNKNOWN or stamp_path(observed.kind, path) != observed.stamp:
+            return False
+        if not os.path.isfile(path) or stamp_path(InputKind.STATUS, path) != observed.stamp:
+            return True
+        status = os.stat(path)  # its content was not compared, and a replacement may have kept its size and time
+        return not status.st_mtime_ns < self._started_ns < SYSTEM.changed_at_ns(status)
 
 
 def list_own_maps(peer: ControlClient, name: str) -> list[JobView]:
@@ -115,7 +122,7 @@ def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierM
                 continue
             details = (results := MapResults(RecordedJob(peer, view.id))).details
             if details.function == submission.function and set(submission.installed).issuperset(details.installed):
-                return EarlierMap(results, submission, is_latest=position == 0)
+                return EarlierMap(results, submission, is_latest=position == 0, started=view.started)
             if view.undelivered and not details.options.is_unattended:  # its caller has moved on, so it may expire
                 results.update()
                 results.job.confirm()
@@ -124,7 +131,7 @@ def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierM
 
 def _explain(changed: CallInput) -> str:
     if changed.kind is InputKind.UNKNOWN:
-        return "the calls use another process or a query, whose files are unknown"
+        return "the calls use another process, a server or a query, whose inputs are unknown"
     name = os.fsdecode(changed.name)
     if changed.kind is InputKind.VARIABLE:
         return f"the variable {name} has changed" if name else "a variable has changed"

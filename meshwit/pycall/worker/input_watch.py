@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import glob
+import itertools
 import os
 import re
 import sys
@@ -33,11 +34,12 @@ _STATUS_EVENT: Final = "meshwit.status"
 _READS: Final = {_STATUS_EVENT: InputKind.STATUS, "os.listdir": InputKind.LISTING, "os.scandir": InputKind.LISTING}
 _WRITES: Final = {"os.mkdir": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "os.rename": 2}
 """With the number of leading arguments that are paths."""
-_OPAQUE: Final = PROGRAM_EVENTS | {"os.fork", PROGRAM_FILE}
+_OPAQUE: Final = PROGRAM_EVENTS | {"os.fork", "socket.connect", PROGRAM_FILE}
 _WATCHED: Final = frozenset({*_READS, *_WRITES, *_OPAQUE, "open", "exec", "sqlite3.connect", CALL_BEGINS})
 _SPAWNERS: Final = tuple(f"multiprocessing.popen_{name}" for name in ("spawn_posix", "spawn_win32", "forkserver"))
 _SYSTEM: Final = ("/proc/", "/sys/", "/dev/null", "/dev/urandom", "/dev/shm/sem.", "/usr/share/", "/usr/lib")
 _PATH_CHARS_MAX: Final = 1024
+_MATCHES_MAX: Final = 100_000
 
 
 class InputWatch:
@@ -60,6 +62,8 @@ class InputWatch:
         self._written: set[str] = set()
         self._appended: set[str] = set()
         self._mentioned: set[str] = set()
+        self._patterns: set[str] = set()
+        self._expanded: set[str] = set()
         self._contents: dict[str, tuple[str, str]] = {}
         _audit_status_calls()
 
@@ -119,6 +123,10 @@ class InputWatch:
         for path in self._mentioned - self._written - self._appended:  # for native code that raises no events
             if os.path.isfile(path):
                 self._note_read(InputKind.CONTENT, path)
+        for pattern in self._patterns - self._expanded:
+            self._note_matches(pattern)
+        self._expanded |= self._patterns
+        self._patterns.clear()
         written = {path: stamp_path(InputKind.CONTENT, path) for path in self._written}
         observed = {
             self._describe(InputKind.CONTENT, name, written[name])
@@ -154,7 +162,9 @@ class InputWatch:
         if event in _OPAQUE:
             self._read[InputKind.UNKNOWN, ""] = ABSENT
         elif event == CALL_BEGINS:
-            self._mentioned.update(filter(None, map(self._resolve, _list_mentions(*arguments))))
+            mentions = _list_mentions(*arguments)
+            self._mentioned.update(filter(None, map(self._resolve, mentions)))
+            self._patterns.update(pattern for mention in mentions for pattern in _guess_patterns(str(mention)))
         elif event in _WRITES:
             self._written.update(filter(None, map(self._resolve, arguments[: _WRITES[event]])))
         elif event == "exec":
@@ -185,6 +195,16 @@ class InputWatch:
             self._note_read(InputKind.LISTING, folder)
             for name in names:
                 self._note_read(InputKind.STATUS, os.path.join(folder, name))
+
+    def _note_matches(self, pattern: str) -> None:
+        """If the call was seen to use no match, native code may have used any."""
+        matches = list(itertools.islice(glob.iglob(pattern, recursive=True), _MATCHES_MAX))
+        files = set(filter(os.path.isfile, map(self._resolve, matches)))
+        if files.isdisjoint({*self._written, *self._appended, *(name for _, name in self._read)}):
+            for path in files:
+                self._note_read(InputKind.STATUS, path)
+            if len(matches) == _MATCHES_MAX:
+                self._read[InputKind.UNKNOWN, ""] = ABSENT
 
     def _note_read(self, kind: InputKind, path: str) -> None:
         if not path or self._read.get((kind, path)):
@@ -231,6 +251,16 @@ def _list_mentions(function: Any, arguments: tuple[Any, ...]) -> list[object]:
     if code := getattr(function, "__code__", None):
         values += [*code.co_consts, *map(getattr(function, "__globals__", {}).get, code.co_names)]
     return [value for value in values if isinstance(value, str | Path) and len(str(value)) <= _PATH_CHARS_MAX]
+
+
+def _guess_patterns(part: str) -> list[str]:
+    """Patterns for the paths that can be built from a string such as `data`, `data/run_%d` or `.bin`."""
+    start = re.split(r"[{%\0]", part)[0]
+    folder = start if os.path.isdir(start) else "" if os.path.exists(start) else os.path.dirname(start)
+    if folder and not Path.cwd().is_relative_to(os.path.abspath(folder)):
+        return [os.path.join(glob.escape(folder), "**")]
+    suffix = re.fullmatch(r"(?:.*[{%].*|[-_]\w*)?(\.\w+)", part)
+    return [f"*{suffix[1]}"] if suffix else []
 
 
 def _audit_status_calls() -> None:
