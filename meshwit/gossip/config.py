@@ -28,6 +28,8 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
         verifiers: average number of members that check a suspicion by a probe of their own. Too high: a stampede.
         fresh_s: age up to which an answer outweighs a suspicion spread by others.
         belief_s: age up to which an answer makes this peer check a reported death itself before it believes it.
+        late_s: time for which a member may be silent while its operating system responds. Too low: overloaded peers
+            are declared dead; too high: a hung one is noticed late.
         stall_s: a tick this late is this peer's own fault (sleep, frozen, overloaded): all deadlines move by the delay.
         retransmit: each peer sends an item of news `ceil(retransmit * (1 + log10(members + 1)))` times. Too low leaves
             news to the anti-entropy (of c transmissions a share of e^-c is missed); too high repeats known news.
@@ -65,6 +67,7 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     verifiers: float = 8.0
     fresh_s: float = 1.0
     belief_s: float = 2.0
+    late_s: float = 20.0
     stall_s: float = 0.3
     retransmit: float = 3.0
     gossip_period_s: float = 0.2

@@ -6,6 +6,7 @@ ALIVE. Only a member raises its own incarnation. These rules are ours, beyond SW
 - No peer declares another dead by the clock alone: one of its own probes must have failed since the suspicion.
 - A member that answered this peer lately does not become suspect or dead by claims of others: it is told, and refutes.
 - A member at another site is alive while its link is: probes can wait behind data for many seconds.
+- A linked member whose operating system acknowledges pings is late, not dead, for up to `late_s`.
 - A closed connection followed by a refused one means death at once.
 """
 
@@ -320,7 +321,8 @@ class FailureDetector:
             return
         # A restored link delivers old claims: no member dies by a claim without a suspicion before it.
         suspicion = self.suspicions.get(member.id) or self._suspect(member, sender, now)
-        if suspicion.failed or now - suspicion.started_at >= config.suspicion_min_s / 2:
+        can_check = self.state.ack_age_s(member.id) is not None  # the sender may not know that it is only late
+        if suspicion.failed or (now - suspicion.started_at >= config.suspicion_min_s / 2 and not can_check):
             self._die(member, why, now, sender)
         else:
             suspicion.certain = True

@@ -38,6 +38,7 @@ class KnownMember:
         round_trip_s: smoothed, of datagrams; None before the first.
         linked: a link to it is up.
         vouched: its link is watched separately, so it counts as alive while that is up.
+        late_since: start of the first probe that only its operating system answered, since it was last heard.
         closed_at: time at which its link closed without goodbye.
         died_at: time at which it was declared dead or left.
         datagrams_lost: consecutive probes that only its link answered.
@@ -54,6 +55,7 @@ class KnownMember:
         "heard_at",
         "id",
         "incarnation",
+        "late_since",
         "linked",
         "raw",
         "records",
@@ -75,6 +77,7 @@ class KnownMember:
         self.linked = False
         self.vouched = False
         self.closed_at = NEVER
+        self.late_since = NEVER
         self.connect_at = NEVER
         self.died_at = NEVER
         self.datagrams_lost = 0

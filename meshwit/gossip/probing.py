@@ -130,8 +130,23 @@ class Prober:
             return
         if probe.asked >= 2 and probe.nacks == 0:
             self.state.awareness = min(self.state.config.awareness_max, self.state.awareness + 1)
-        if probe.target.present:
+        if not probe.target.present:
+            return
+        if not self._is_only_late(probe, now):
             self.failed(probe.target, now)
+        elif probe.target.heard_at >= probe.started_at:
+            self.answered(probe.target, now)
+        else:
+            self.probe(probe.target, now)
+
+    def _is_only_late(self, probe: PendingProbe, now: float) -> bool:
+        """True for an overloaded member: its device received the ping over the link, which it still holds open."""
+        member, age_s = probe.target, self.state.ack_age_s(probe.target.id)
+        if age_s is None or now - age_s < probe.started_at:
+            return False
+        if member.late_since < member.heard_at:
+            member.late_since = max(probe.started_at, member.heard_at)
+        return now - member.late_since < self.state.config.late_s * self.state.patience
 
     def _forget(self, probe: PendingProbe) -> None:
         self.probes.pop(probe.seq, None)

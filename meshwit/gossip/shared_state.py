@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from meshwit.gossip.config import GossipConfig
@@ -44,6 +45,7 @@ class SharedState:
         self.timers = Timers()
         self.incarnation = epoch_ms
         self.awareness = 0
+        self.ack_age_s: Callable[[PeerId], float | None] = lambda _: None
         self.left = False
         self.mesh_size = 1
         self.returned: dict[PeerId, None] = {}

@@ -57,6 +57,7 @@ class Gossip:
         me: this peer's id, the hash of the signer's key.
         admits: returns why a `member` record's payload does not prove membership; empty if it does.
         epoch_ms: Unix time at startup, in milliseconds; higher than at any earlier start.
+        ack_age_s: seconds since the operating system of a linked member acknowledged data; None if unknown.
     """
 
     def __init__(
@@ -68,9 +69,11 @@ class Gossip:
         verify: Verifier,
         admits: Callable[[PeerId, bytes], str],
         epoch_ms: int,
+        ack_age_s: Callable[[PeerId], float | None] = lambda _: None,
     ) -> None:
         self.me = me
         self._state = state = SharedState(me, config, rng, epoch_ms)
+        state.ack_age_s = ack_age_s
         self._admits = admits
         self._outbox = Outbox(state)
         self._record_store = RecordStore(state, signer, verify, admits, self._joined)

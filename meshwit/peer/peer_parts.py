@@ -206,6 +206,7 @@ class Parts:
         core = Gossip(
             self.me, GossipConfig(), random.Random(os.urandom(16)), self.keeper.signer, verify,
             self.keeper.admits_profile, time.time_ns() // 1_000_000,
+            ack_age_s=lambda peer: link.read_ack_age_s() if (link := self.links.links.get(peer)) else None,
         )  # fmt: skip
         return GossipService(core, self.links, self.datagrams, addresses, on_event, self.notices.misbehaved)
 

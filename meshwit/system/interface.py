@@ -368,6 +368,10 @@ class OperatingSystem(ABC):
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
         """Close a TCP connection whose data stays unacknowledged for `seconds`. Raises OSError."""
 
+    def read_ack_age_s(self, sock: socket.socket) -> float | None:
+        """Seconds since the other end of a TCP connection acknowledged anything; None if unknown. Raises OSError."""
+        return None
+
     def bridge_ports(self, interface: str) -> list[str] | None:
         """The interfaces that a bridge connects; None if it is not known to be a bridge."""
         return None

@@ -28,6 +28,8 @@ else:
 
 _desktop = lazy_module("meshwit.system.linux_desktop")
 
+_LAST_ACK_MS: Final = slice(56, 60)
+"""Within `struct tcp_info`."""
 _MOUNT: Final = Path("/sys/fs/cgroup")
 _TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
 """Excludes ttyS and ttyUSB, which connect machines."""
@@ -163,6 +165,10 @@ class Linux(posix.Posix):
 
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
+
+    def read_ack_age_s(self, sock: socket.socket) -> float | None:
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_ACK_MS.stop)
+        return int.from_bytes(info[_LAST_ACK_MS], sys.byteorder) / 1000
 
     def is_own_connection(self, client_port: int, port: int) -> bool:
         try:

@@ -40,9 +40,13 @@ class JobPeers:
         self._offered_paths: dict[PeerId, NetworkPath | None] = {}
         self._linked_peers = linked_peers
         self._knows_me = knows_me
+        self._instances: dict[PeerId, bytes] = {}
+        self._has_survived: dict[PeerId, bool] = {}
 
-    def link_up(self, peer: PeerId) -> None:
-        """A peer is linked."""
+    def link_up(self, peer: PeerId, instance: bytes = b"") -> None:
+        """A peer is linked; see `PeerInfo.instance`."""
+        self._has_survived[peer] = bool(instance) and self._instances.get(peer) == instance
+        self._instances[peer] = instance
         self._offer(peer)
         self._rank_standbys()
         self.path_measured(peer)
@@ -90,6 +94,7 @@ class JobPeers:
                 peer, member.name or short(peer), 0 if resting else member.slots, member.capabilities,
                 member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer), path=path,
                 ends_at=ends - time.time() + time.monotonic() if isinstance(ends, int) else None, resting=resting,
+                has_survived=self._has_survived.get(peer, False),
             )
         )  # fmt: skip
 

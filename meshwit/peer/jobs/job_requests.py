@@ -126,7 +126,7 @@ class JobRequests:
     def link_up(self, link: Link) -> None:
         """A peer is linked."""
         self.engine.linked(link.peer, link)
-        self._peers.link_up(link.peer)
+        self._peers.link_up(link.peer, link.info.instance)
 
     def link_down(self, peer: PeerId) -> None:
         """The link to a peer has ended."""

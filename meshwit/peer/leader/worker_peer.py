@@ -72,6 +72,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     """Why it has no slots, in its own words."""
     clusters: tuple[WorkerPeer, ...] = ()
     """For the leader's device: an example of the peers that each of its clusters can start, named as the cluster."""
+    has_survived: bool = False
+    """The same process was at the other end of its previous link."""
 
     @property
     def takes_files(self) -> bool:

@@ -47,7 +47,7 @@ class Drop(msgspec.Struct, frozen=True):
 
 
 class Lost(msgspec.Struct, frozen=True):
-    """Report that items were running on a peer that left or is believed frozen.
+    """Report that items were running on a peer that left. With `once`, a long silence counts too.
 
     Attributes:
         items: the first unsettled item of each batch that it had begun; with `once` all items that it had.

@@ -507,11 +507,12 @@ class GridScheduler:
 
     def _hear(self, holder: Holder, now: float, *, reported: bool = True) -> bool:
         """Note a sign of life; True if the peer was believed frozen."""
-        holder.heard_at = now
+        silent_s, holder.heard_at = now - holder.heard_at, now
         holder.reported |= reported
         if not holder.frozen:
             return False
         holder.frozen = False
+        self._stragglers.note_return(silent_s)
         self._forecast.update_totals(now, force=True)
         return True
 

@@ -102,6 +102,7 @@ class Holder:
         "rate",
         "reported",
         "running",
+        "running_when_frozen",
         "slots",
     )
 
@@ -113,6 +114,7 @@ class Holder:
         self.running: dict[int, GivenBatch] = {}
         self.queue: dict[int, GivenBatch] = {}
         self.frozen = False
+        self.running_when_frozen: list[int] = []
         self.path: NetworkPath | None = None
         self.reported = False
         self.heard_at = now

@@ -19,7 +19,8 @@ silent peer.
 - **Overdue tasks.** In a small step, a single second run exceeds that limit. A task that takes several times as long as
   every finished one may hang, so it gets a second run outside the limit.
 - **Silence.** A peer that is silent for much longer than its tasks should take is believed frozen: its items are
-  pending again at once. If it wakes and finishes one first, that result counts.
+  pending again at once. If it wakes and finishes one first, that result counts. Only a peer that is gone counts
+  against its items.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from meshwit.peer.sched.ledger import GivenBatch, Holder, ItemState, Reason, Ste
 
 LOST_S: Final = 30.0
 """Silence after which items with side effects run elsewhere, if the peer has not been declared dead before."""
+PATIENCE_MAX_S: Final = 10.0
 OVERDUE_FACTOR: Final = 3.0
 """Lower repeats tasks that are merely long; higher waits longer for a hung one."""
 _OPENERS_MAX: Final = 16
@@ -64,7 +66,7 @@ class Stragglers:
         self.duplicates_overdue = True
         self._forecast = forecast
         self._ledger = ledger
-        self.wasted = 0.0
+        self.wasted = self._patience_s = 0.0
         self.total_work = self.longest_s = 0.0
         self.pairs: dict[int, GivenBatch] = {}
         self.asked: set[int] = set()
@@ -263,6 +265,10 @@ class Stragglers:
 
     # --- silence and departure ----------------------------------------------------------------------------------
 
+    def note_return(self, silent_s: float) -> None:
+        """A peer that was believed frozen was only late. The others may be too, and repeats would add to the load."""
+        self._patience_s = min(PATIENCE_MAX_S, max(self._patience_s, 2 * silent_s))
+
     def silent_after(self, holder: Holder) -> float:
         """Time at which a peer will have been silent too long; infinite if it has nothing to report."""
         config, rates = self._forecast.config, self._forecast.rates
@@ -270,7 +276,8 @@ class Stragglers:
             return float("inf")
         if config.beats:
             delay_s = holder.path.delay_s if holder.path else 0.0
-            return holder.heard_at + delay_s + max(config.silence_min_s, LOST_S * self.has_side_effects)
+            patience_s = LOST_S if self.once or self.has_side_effects else self._patience_s
+            return holder.heard_at + delay_s + max(config.silence_min_s, patience_s)
         if not rates.measured:
             return float("inf")
         longest = 0.0
@@ -311,8 +318,11 @@ class Stragglers:
                 pending.put(batch.items if len(items) == len(batch.items) else items)
                 if running and not gone:
                     ledger.abandoned.update(dict.fromkeys(items, holder))
-        effects: list[Effect] = [Lost(holder.peer, lost, final=False)] if lost else []
-        return effects if gone else [*effects, TakeBack(holder.peer, waiting)]
+        if not gone:
+            holder.running_when_frozen = lost
+            return [TakeBack(holder.peer, waiting)]
+        lost += holder.running_when_frozen if holder.frozen else []
+        return [Lost(holder.peer, lost, final=False)] if lost else []
 
     def _set_aside_of(self, holder: Holder, *, gone: bool) -> list[Effect]:
         ledger = self._ledger

@@ -28,6 +28,7 @@ from meshwit.peer.wire.link_errors import LinkEnd
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.sockets import DELAYED_S, tolerate_delays
 from meshwit.peer.wire.traffic import Traffic
+from meshwit.system import SYSTEM
 
 WRITE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of one write, and bytes that the transport may hold before it gets the next."""
@@ -151,6 +152,15 @@ class Connection(asyncio.BufferedProtocol):
         self._stalled_s = DELAYED_S
         if self._transport is not None and (sock := self._transport.get_extra_info("socket")) is not None:
             tolerate_delays(sock)
+
+    def read_ack_age_s(self) -> float | None:
+        """See `SYSTEM.read_ack_age_s`."""
+        if self._transport is None or (sock := self._transport.get_extra_info("socket")) is None:
+            return None
+        try:
+            return SYSTEM.read_ack_age_s(sock)
+        except OSError:
+            return None
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self.parser.next_room()

@@ -154,6 +154,10 @@ class Link:
         oldest = next(iter(self._pings.values()), None)
         return max(self.round_trip_s, self._clock() - oldest[0] if oldest else 0.0)
 
+    def read_ack_age_s(self) -> float | None:
+        """Seconds since the peer's operating system responded, which it does however busy the peer is; or None."""
+        return self._current.read_ack_age_s() if self.route == "local" else None
+
     # --- output ------------------------------------------------------------------------------------------------
 
     def send(self, channel: int, payload: Payload, rest: Payload = b"") -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from leading import GIB, LedJob, grid, peer
+from msgspec.structs import replace
 from test_job_leader import kinds
 
 from meshwit import events
@@ -174,6 +175,15 @@ def test_an_item_whose_peers_are_lost_three_times_is_set_aside_as_killed():
     assert job.state == "failed"
     assert job.leader.failure.message == f"{LOSSES_MAX} peers were lost while running this, most recently a22"
     assert (job.leader.failure.peer, job.leader.failure.item) == ("a22", 0)
+
+
+@pytest.mark.parametrize(("has_survived", "state"), [(True, "running"), (False, "failed")])
+def test_only_peers_that_died_count_against_an_item(has_survived, state):
+    job = LedJob(grid(1), workers=[peer("a")])
+    losing(job, 0, ["a", "a2"])
+    job.hears(job.leader.worker_joined(replace(peer("a"), slots=0, has_survived=has_survived), job.now))
+    losing(job, 0, ["a22"])
+    assert job.state == state
 
 
 def test_an_item_that_is_given_up_is_dropped_at_its_next_peer():

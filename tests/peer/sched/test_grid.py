@@ -11,6 +11,7 @@ from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.effects import Assign, Drop, Lost, StepDone, TakeBack
 from meshwit.peer.sched.grid import STRATEGIES, GridScheduler
 from meshwit.peer.sched.rate_model import RatePrior
+from meshwit.peer.sched.stragglers import LOST_S
 from tests.peer.sched.grid_builder import Story
 
 A, B = PeerId("a"), PeerId("b")
@@ -276,12 +277,14 @@ def test_items_that_run_once_are_set_aside_with_a_frozen_peer_and_its_late_resul
     story = Story(3, once=True, config=beats).join(a=1.0, b=1.0).start().begins("a").begins("b")
     ran = story.items("b")
     story.at(0.9).perform(story.scheduler.heard(A, 0.9)).at(1.0).tick()
+    assert not story.effects, "it may only be late"
+    story.at(LOST_S).perform(story.scheduler.heard(A, LOST_S)).tick()
     assert Lost(B, ran, final=True) in story.effects
     assert story.dropped["b"] == ran
-    story.perform(story.scheduler.finished(B, ran, [1.0], 1.1))
+    story.perform(story.scheduler.finished(B, ran, [1.0], LOST_S + 0.1))
     assert story.scheduler.ledger.finished == 0
     assert story.scheduler.strays == 1
-    story.at(2.0).ends("a", 2.0)
+    story.at(LOST_S + 1).ends("a", 2.0)
 
 
 def test_nothing_that_runs_once_runs_twice_for_an_idle_peer():
@@ -309,15 +312,23 @@ def test_a_peer_that_beats_is_alive_however_long_its_tasks_are():
     assert not story.scheduler._holders[A].frozen and not story.scheduler._holders[B].frozen
 
 
-def test_a_peer_that_stops_beating_is_frozen_and_told_of_before_anything_is_measured():
+def test_a_silent_peer_loses_its_items_but_counts_as_lost_only_when_gone():
     story = beating()
     ran, held = story.items("b")[0], set(story.items("b"))
     story.at(0.9).perform(story.scheduler.heard(A, 0.9)).tick()
     assert not story.scheduler._holders[B].frozen
     story.at(1.0).tick()
     assert story.scheduler._holders[B].frozen
-    assert Lost(B, [ran], final=False) in story.effects
+    assert not any(isinstance(effect, Lost) for effect in story.effects)
     assert held == {item for item in held if item in story.scheduler._pending}
+    assert Lost(B, [ran], final=False) in story.scheduler.peer_left(B, 3.0)
+
+
+def test_a_late_peer_makes_the_step_more_patient():
+    story = beating().at(1.0).tick()
+    story.at(2.0).perform(story.scheduler.heard(B, 2.0))
+    assert not story.at(5.9).tick().scheduler._holders[B].frozen
+    assert story.at(6.0).tick().scheduler._holders[B].frozen
 
 
 def test_a_frozen_peer_that_beats_again_gets_items_again():

@@ -224,6 +224,8 @@ class Dispatcher:
             (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
         )
         for step in list(self.steps.values()):
+            if before is None and worker.has_survived:
+                step.withdraw_losses(worker.id)
             if changed and worker.id not in step.dismissed:
                 step.refused.pop(worker.id, None)
             if worker.id in step.workers:

@@ -52,6 +52,11 @@ class Retries:
             )
         return None
 
+    def withdraw_losses(self, peer: PeerId) -> None:
+        """A lost peer is back without a restart, so no item has killed it."""
+        for losses in self._losses.values():
+            losses.discard(peer)
+
     def forget(self, item: int) -> None:
         """Drop the counts of an item that is settled."""
         self._attempts.pop(item, None)

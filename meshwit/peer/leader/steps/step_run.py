@@ -430,6 +430,10 @@ class StepRun:
             self._give_up(faults, faults)
         return faults, effects
 
+    def withdraw_losses(self, peer: PeerId) -> None:
+        """See `Retries.withdraw_losses`."""
+        self._retries.withdraw_losses(peer)
+
     # --- durations ---------------------------------------------------------------------------------------------
 
     def lengths(self) -> list[float]:
