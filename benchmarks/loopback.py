@@ -53,9 +53,9 @@ class Peers:
         """As `command`, for an output so large that reading it would disturb a measurement."""
         self._run(words, {}, subprocess.DEVNULL)
 
-    def up(self, name: str, **environment: str) -> dict[str, Any]:
+    def up(self, name: str, *options: str, **environment: str) -> dict[str, Any]:
         """Start a peer with one slot; returns the JSON of `meshwit up`, with its `pid` and its `log`."""
-        output = self.command("up", "--background", "--json", "--name", name, "--slots", "1", **environment)
+        output = self.command("up", "--background", "--json", "--name", name, "--slots", "1", *options, **environment)
         peer: dict[str, Any] = json.loads(output.splitlines()[-1])
         return peer
 
