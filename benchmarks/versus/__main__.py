@@ -6,6 +6,9 @@ it compares how fast large values go to the workers and back; for meshwit once b
 over links alone, as between devices. The systems take turns in one run, each freshly started and warmed up, and every
 other round has the reverse order. Systems that are not installed are skipped; the extra `versus` installs those on
 PyPI. The official figures come from `--seconds 20 --rounds 5`.
+
+Every system is timed at its caller, from the submission to the last result. The exit status is 1 after a wrong result,
+an impossible time, or a case that meshwit did not finish.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.options import end_on_signals, names
-from benchmarks.versus.cases import CASES, SPEEDS, Case, ideal, works
+from benchmarks.versus.cases import CASES, SPEEDS, Case, ideal, reject_impossible, works
 from benchmarks.versus.contest import contestant, play
 from benchmarks.versus.systems import SYSTEMS, missing
 from benchmarks.versus.table import draw, row_of, table
@@ -32,24 +35,21 @@ Results = dict[tuple[str, str], list[dict[str, Any]]]
 
 
 def one_round(system: str, cases: Sequence[Case], seconds: float, results: Results) -> None:
-    """Play all cases on one system, which is started again after each case with a fault or a failure."""
-    left = [
-        (case, variant)
-        for case in sorted(cases, key=lambda case: bool(case.harm))
-        if not SYSTEMS[system].only or case.name in SYSTEMS[system].only
-        for variant in (STRATEGIES if case.variants and system == "meshwit" else ("",))
-    ]
-    while left:
-        with contestant(system) as made:
-            while left:
-                case, variant = left.pop(0)
-                label = f"{system} {variant}".strip()
-                result = play(made, case, seconds, variant)
-                results[case.name, label].append(result)
-                brief = {key: value for key, value in result.items() if key != "latencies"}
-                print(f"{label}: {case.title}: {brief}", file=sys.stderr, flush=True)
-                if case.harm or "stopped" in result or "failed" in result:
-                    break
+    """Play each case on a fresh start of the system, so that no case inherits processes or state from another."""
+    for case in cases:
+        if SYSTEMS[system].only and case.name not in SYSTEMS[system].only:
+            continue
+        for variant in STRATEGIES if case.variants and system == "meshwit" else ("",):
+            try:
+                with contestant(system) as made:
+                    result = play(made, case, seconds, variant)
+            except RuntimeError as reason:
+                result = {"failed": str(reason)}
+            result = reject_impossible(result, case, seconds, loses_machines=SYSTEMS[system].loses_machines)
+            label = f"{system} {variant}".strip()
+            results[case.name, label].append(result)
+            brief = {key: value for key, value in result.items() if key != "latencies"}
+            print(f"{label}: {case.title}: {brief}", file=sys.stderr, flush=True)
 
 
 def main() -> None:
@@ -72,10 +72,7 @@ def main() -> None:
     try:
         for number in range(options.rounds):
             for system in reversed(systems) if number % 2 else systems:
-                try:
-                    one_round(system, cases, options.seconds, results)
-                except RuntimeError as reason:
-                    print(reason, file=sys.stderr, flush=True)
+                one_round(system, cases, options.seconds, results)
     except KeyboardInterrupt:
         print("interrupted: these are the results so far", file=sys.stderr)
     rows = [
@@ -90,6 +87,8 @@ def main() -> None:
         (options.out / "versus.json").write_text(json.dumps(about, indent=1))
         if not draw(rows, options.out / "versus.png"):
             print("no picture: matplotlib is not installed, or nothing was measured", file=sys.stderr)
+    is_invalid = any(result.get("invalid") for found in results.values() for result in found)
+    sys.exit(is_invalid or any(row["lost"] for row in rows if row["system"].startswith("meshwit")))
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 SPEEDS = (850.0, 620.0, 340.0, 200.0)
 """Speeds of the machines, the fastest first; that one gets the faults."""
@@ -23,6 +24,8 @@ LEFT = {"kill": 0.0, "freeze": 0.0, "slow": SLOWED_TO, "slow at once": SLOWED_TO
 """Share of the fastest machine's speed that is left after each kind of harm."""
 ARRAY_BYTES = 8 * 1024 * 1024
 """Size of one array."""
+TOLERANCE = 0.01
+"""Share by which a time may be below its bound, since a fault comes slightly late."""
 PATIENCE = 3.0
 """Multiple of the ideal time after which a system is stopped."""
 
@@ -84,3 +87,15 @@ def ideal(case: Case, tasks: Sequence[float]) -> float:
         return whole
     at, left = HARMED_AT[case.harm], SPEEDS[0] * LEFT[case.harm] + sum(SPEEDS[1:])
     return whole * (at + (1 - at) * sum(SPEEDS) / left)
+
+
+def reject_impossible(result: dict[str, Any], case: Case, seconds: float, *, loses_machines: bool) -> dict[str, Any]:
+    """Turn a time that no schedule can reach into an invalid result.
+
+    A system that only loses a process to `kill` gets its machine back, so the undisturbed bound applies.
+    """
+    tasks = works(case, seconds)
+    bound_s = lower_bound(tasks) if case.harm == "kill" and not loses_machines else ideal(case, tasks)
+    if "seconds" in result and result["seconds"] <= (1 - TOLERANCE) * bound_s:
+        return {"failed": f"impossible: {result['seconds']:.3f} s, but the bound is {bound_s:.3f} s", "invalid": True}
+    return result

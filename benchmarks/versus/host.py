@@ -12,6 +12,7 @@ import json
 import os
 import sys
 
+from benchmarks.versus.system import WrongResultError
 from benchmarks.versus.systems import SYSTEMS
 
 
@@ -38,7 +39,7 @@ def main() -> None:
                     seconds = system.run(asked["works"], asked["variant"], lambda: tell(started=True))
                     tell(seconds=seconds)
             except Exception as reason:
-                tell(failed=f"{type(reason).__name__}: {reason}"[:300])
+                tell(failed=f"{type(reason).__name__}: {reason}"[:300], invalid=isinstance(reason, WrongResultError))
 
 
 if __name__ == "__main__":

@@ -63,15 +63,14 @@ def double(array: Any) -> Any:
     return array * 2.0
 
 
-def compute(work: float) -> int:
-    """Sleep as long as this machine needs for the work."""
-    began = time.perf_counter()
-    seconds = work / SPEEDS[index()]
-    if index() == 0 and (Path(os.environ[FOLDER]) / SLOWED).exists():
-        seconds /= SLOWED_TO
-    if seconds:
-        sleep_until(began + seconds)
-    return 0
+def compute(work: float, machine: int | None = None) -> float:
+    """Sleep as long as a machine, by default this one, needs for the work; returns the negated work."""
+    if work:
+        began = time.perf_counter()
+        machine = index() if machine is None else machine
+        is_slowed = machine == 0 and (Path(os.environ[FOLDER]) / SLOWED).exists()
+        sleep_until(began + work / SPEEDS[machine] / (SLOWED_TO if is_slowed else 1))
+    return -work
 
 
 def sleep_until(end: float) -> None:

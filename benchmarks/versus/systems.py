@@ -17,14 +17,14 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, ClassVar
 
 from benchmarks.versus import machines
 from benchmarks.versus.bare_tls import BareTls
-from benchmarks.versus.cases import SPEEDS
+from benchmarks.versus.cases import CASES, LEFT, SPEEDS
 from benchmarks.versus.mesh import Mesh, MeshByLinks
 from benchmarks.versus.system import System
 
@@ -43,8 +43,8 @@ class Executor(System):
         spawn = multiprocessing.get_context("spawn")
         self.pool = stack.enter_context(concurrent.futures.ProcessPoolExecutor(WORKERS, mp_context=spawn))
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
-        list(self.pool.map(machines.compute, works))
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        return list(self.pool.map(machines.compute, works))
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         return list(self.pool.map(machines.double, arrays))
@@ -56,8 +56,8 @@ class Pool(System):
     def start(self, stack: ExitStack) -> None:
         self.pool = stack.enter_context(multiprocessing.get_context("spawn").Pool(WORKERS))
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
-        self.pool.map(machines.compute, works)
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        return self.pool.map(machines.compute, works)
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         return self.pool.map(machines.double, arrays, 1)
@@ -72,8 +72,8 @@ class Joblib(System):
         self.joblib: Any = importlib.import_module("joblib")
         self.parallel = stack.enter_context(self.joblib.Parallel(n_jobs=WORKERS, backend="loky", batch_size="auto"))
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
-        self.parallel(self.joblib.delayed(machines.compute)(work) for work in works)
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        return self.parallel(self.joblib.delayed(machines.compute)(work) for work in works)
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         doubled: list[Any] = self.parallel(self.joblib.delayed(machines.double)(array) for array in arrays)
@@ -84,6 +84,7 @@ class Dask(System):
     """dask.distributed: a scheduler and four `dask worker`, each with one thread and no nanny."""
 
     needs = "distributed"
+    loses_machines = True
 
     def start(self, stack: ExitStack) -> None:
         distributed: Any = importlib.import_module("distributed")
@@ -100,8 +101,8 @@ class Dask(System):
         self.client = stack.enter_context(distributed.Client(cluster))
         self.client.wait_for_workers(WORKERS, timeout=60)
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
-        self.client.gather(self.client.map(machines.compute, works, pure=False))
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        return self.client.gather(self.client.map(machines.compute, works, pure=False))
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         sent = [self.client.scatter(array, hash=False) for array in arrays]
@@ -113,32 +114,32 @@ class Ray(System):
     """Ray: a head without processors and four nodes of one, one task per remote call."""
 
     needs = "ray"
+    loses_machines = True
 
     def start(self, stack: ExitStack) -> None:
+        os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
         self.ray: Any = importlib.import_module("ray")
         cluster = importlib.import_module("ray.cluster_utils").Cluster(
             initialize_head=True, head_node_args={"num_cpus": 0, "include_dashboard": False}
         )
         stack.callback(cluster.shutdown)
-        speeds = {}
-        for index, speed in enumerate(SPEEDS):
+        indices = {}
+        for index in range(WORKERS):
             node = cluster.add_node(num_cpus=1, object_store_memory=10**9)
-            speeds[node.node_id] = speed
+            indices[node.node_id] = index
             machines.claim(index, node.all_processes["raylet"][0].process.pid)
         self.ray.init(address=cluster.address, log_to_driver=False)
         stack.callback(self.ray.shutdown)
         ray = self.ray
 
-        def compute(work: float) -> int:
-            if work:
-                machines.sleep_until(time.perf_counter() + work / speeds[ray.get_runtime_context().get_node_id()])
-            return 0
+        def compute(work: float) -> float:
+            return machines.compute(work, indices[ray.get_runtime_context().get_node_id()] if work else None)
 
         self.remote = ray.remote(num_cpus=1)(compute)
         self.remote_double = ray.remote(num_cpus=1)(machines.double)
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
-        self.ray.get([self.remote.remote(work) for work in works])
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        return self.ray.get([self.remote.remote(work) for work in works])
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         doubled: list[Any] = self.ray.get([self.remote_double.remote(array) for array in arrays])
@@ -146,13 +147,14 @@ class Ray(System):
 
 
 class _Commands(System):
-    """Systems that run commands: a task is a line with its seconds on each machine, of which a shell sleeps its own."""
+    """Systems that run commands: a task is a line with its work and its seconds on each machine, which cannot slow."""
 
+    only: ClassVar[tuple[str, ...]] = tuple(name for name, case in CASES.items() if not LEFT.get(case.harm))
     noops: ClassVar[int] = 300
     latencies: ClassVar[int] = 20
 
     def lines(self, works: Sequence[float]) -> str:
-        return "".join(" ".join(f"{work / speed:.6f}" for speed in SPEEDS) + "\n" for work in works)
+        return "".join(f"{work!r} " + " ".join(f"{work / speed:.6f}" for speed in SPEEDS) + "\n" for work in works)
 
 
 class GnuParallel(_Commands):
@@ -163,19 +165,17 @@ class GnuParallel(_Commands):
     def start(self, stack: ExitStack) -> None:
         (Path.home() / ".parallel").mkdir(exist_ok=True)
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
         folder = os.environ[machines.FOLDER]
-        script = f"set -- {{= uq() =}}; echo $$ > {folder}/machine.$(({{%}}-1)); shift $(({{%}}-1)); sleep $1"
-        subprocess.run(
-            ["parallel", "--will-cite", "--retries", "3", f"-j{WORKERS}", script],
-            input=self.lines(works), text=True, check=True, stdout=subprocess.DEVNULL,
-        )  # fmt: skip
+        script = f"set -- {{= uq() =}}; echo $$ > {folder}/machine.$(({{%}}-1)); r=$1; shift {{%}}; sleep $1; echo -$r"
+        command = ["parallel", "--will-cite", "--keep-order", "--retries", "3", f"-j{WORKERS}", script]
+        return list(map(float, subprocess.check_output(command, input=self.lines(works), text=True).split()))
 
 
 class HyperQueue(_Commands):
     """HyperQueue from PyPI: a server and one worker with four processors in this process, each of which is a machine.
 
-    Its client checks once a second whether a job is done, so the end of the last task is measured instead. Only a task
+    Its client checks once a second whether a job is done, so the caller polls a file of results instead. Only a task
     can be lost here, not a node, which would need the program `hq` that is not on PyPI.
     """
 
@@ -189,16 +189,19 @@ class HyperQueue(_Commands):
         cluster = clusters.LocalCluster(str(self.folder / "hq"), clusters.WorkerConfig(cores=WORKERS))
         self.client = stack.enter_context(cluster).client()
 
-    def run(self, works: Sequence[float], variant: str, started: Callable[[], None]) -> float:
-        folder = self.folder
-        script = f"echo $$ > {folder}/machine.$HQ_CPUS; shift $HQ_CPUS; sleep $1; echo >> {folder}/ends"
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+        results = self.folder / "results"
+        results.write_text("")
+        script = f"echo $$ > {self.folder}/machine.$HQ_CPUS; r=$1; "
+        script += f"shift $((HQ_CPUS+1)); sleep $1; echo $0 -$r >> {results}"
         job = self.job()
-        for line in self.lines(works).splitlines():
-            job.program(["sh", "-c", script, "task", *line.split()], stdout=None, stderr=None)
-        begun = time.time()
-        started()
-        self.client.wait_for_jobs([self.client.submit(job)])
-        return (folder / "ends").stat().st_mtime - begun
+        for number, line in enumerate(self.lines(works).splitlines()):
+            job.program(["sh", "-c", script, str(number), *line.split()], stdout=None, stderr=None)
+        self.client.submit(job)
+        while (content := results.read_text()).count("\n") < len(works):
+            time.sleep(0.002)
+        by_number = dict(map(str.split, content.splitlines()))
+        return [float(by_number.get(str(number), "nan")) for number in range(len(works))]
 
 
 SYSTEMS: dict[str, type[System]] = {

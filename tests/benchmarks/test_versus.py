@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from benchmarks.versus import machines
-from benchmarks.versus.cases import CASES, LOST_AT, SPEEDS, ideal, lower_bound, works
-from benchmarks.versus.system import System
+from benchmarks.versus.cases import CASES, LOST_AT, SPEEDS, ideal, lower_bound, reject_impossible, works
+from benchmarks.versus.system import System, WrongResultError
 from benchmarks.versus.systems import SYSTEMS
 from benchmarks.versus.table import draw, row_of, table
 
@@ -113,6 +113,30 @@ def test_arrays_come_back_doubled_or_the_case_has_failed():
         Halves().doubled(2)
     with pytest.raises(RuntimeError, match="passes no arrays"):
         System().doubled(1)
+
+
+@pytest.mark.parametrize(
+    ("name", "seconds", "loses_machines", "is_invalid"),
+    [
+        ("equal", 5.1, True, False),
+        ("equal", 4.9, True, True),
+        ("killed", 6.0, True, True),
+        ("killed", 6.0, False, False),
+    ],
+)
+def test_a_time_below_the_bound_is_invalid(name: str, seconds: float, loses_machines: bool, is_invalid: bool):
+    result = reject_impossible({"seconds": seconds}, CASES[name], 5.0, loses_machines=loses_machines)
+    assert ("invalid" in result) == is_invalid == ("seconds" not in result)
+
+
+@pytest.mark.parametrize("selection", [slice(1, None), slice(None, None, -1)])
+def test_missing_or_reordered_results_are_wrong(selection: slice):
+    class Careless(System):
+        def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
+            return [-work for work in works][selection]
+
+    with pytest.raises(WrongResultError):
+        Careless().run([1.0, 1.0], "", lambda: None)
 
 
 def test_nothing_measured_makes_no_picture(tmp_path: Path):
