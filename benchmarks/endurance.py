@@ -2,8 +2,8 @@
 
 Each peer has its own home, cache and temporary folder. This process submits all jobs through the first, and is measured
 too. A sample is taken at rest after each round of jobs. Growth is the minimum of the last third of the samples minus
-that of the middle third: a leak raises it, and idle processes that come and go do not. The first third loads modules and
-fills caches. Disk usage is compared with the default limits, which an hour does not reach.
+that of the middle third: a leak raises it, and idle processes that come and go do not. The first third loads modules
+and fills caches. Disk usage is compared with the default limits, which an hour does not reach.
 """
 
 from __future__ import annotations

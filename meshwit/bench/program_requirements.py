@@ -42,14 +42,22 @@ def conditions(requirement: Requirement) -> Iterator[Has | Compare]:
             yield requirement
 
 
-def with_program_names(requirement: Requirement, is_capability: Callable[[str], bool]) -> Requirement:
-    """Expand the short forms `ffmpeg` and `ffmpeg >= 5`, unless the name is a capability or follows `not`."""
+def with_program_names(
+    requirement: Requirement, is_capability: Callable[[str], bool], *, may_be_either: bool = False
+) -> Requirement:
+    """Expand the short forms `ffmpeg` and `ffmpeg >= 5`, unless the name is a capability or follows `not`.
+
+    With `may_be_either`, a capability of that name still counts, since unknown devices may have it.
+    """
     match requirement:
         case Every(parts=parts) | Some(parts=parts):
-            return type(requirement)(tuple(with_program_names(part, is_capability) for part in parts))
+            return type(requirement)(
+                tuple(with_program_names(part, is_capability, may_be_either=may_be_either) for part in parts)
+            )
         case Has(name=name) | Compare(name=name, value=Number()):
             if "." not in name and name not in _OURS and not is_capability(name):
-                return msgspec.structs.replace(requirement, name=PROGRAM + name)
+                program = msgspec.structs.replace(requirement, name=PROGRAM + name)
+                return any_of([requirement, program]) if may_be_either else program
     return requirement
 
 

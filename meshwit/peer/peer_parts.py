@@ -26,7 +26,6 @@ from meshwit.gossip.effects import (
     MemberSuspected,
 )
 from meshwit.gossip.shared_state import loses_datagrams
-from meshwit.gossip.swim import Gossip
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.peer.bulletin.bulletin_service import BulletinService
@@ -47,6 +46,7 @@ from meshwit.peer.mesh.job_announcements import JobNews
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import current_interfaces, networks
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
+from meshwit.peer.mesh.linked_gossip import LinkedGossip
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.member_dialer import MemberDialer
 from meshwit.peer.mesh.membership.admissions import Admissions
@@ -68,6 +68,7 @@ from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.policy.roles import Right
 from meshwit.peer.public_access import PublicAccess
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
+from meshwit.peer.search.worker_search import WorkerSearch, reserve_sockets
 from meshwit.peer.system.memory_release import release_memory
 from meshwit.peer.trust.certificates import decode_chain, expelled_in
 from meshwit.peer.trust.join_effects import Joined
@@ -80,6 +81,7 @@ from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
 from meshwit.peer.wire.sealing import Sealer
 from meshwit.plugins.discovery import installed
+from meshwit.plugins.registry import OWN
 
 _log = logging.getLogger(__name__)
 
@@ -203,7 +205,7 @@ class Parts:
     def _make_gossip(
         self, addresses: Callable[[PeerId], Sequence[Address]], on_event: Callable[[MemberEvent], None]
     ) -> GossipService:
-        core = Gossip(
+        core = LinkedGossip(
             self.me, GossipConfig(), random.Random(os.urandom(16)), self.keeper.signer, verify,
             self.keeper.admits_profile, time.time_ns() // 1_000_000,
             ack_age_s=lambda peer: link.read_ack_age_s() if (link := self.links.links.get(peer)) else None,
@@ -215,6 +217,14 @@ class Parts:
     async def start(self, jobs: JobRequests, contacts: Sequence[Address]) -> None:
         """Start all parts. `contacts` are addresses where members may be found, besides those in the address book."""
         self.jobs = jobs
+        self._worker_search = WorkerSearch(
+            jobs.engine.leader_service,
+            self.contact,
+            self.directory,
+            spawn=self.spawn,
+            is_own=self.is_own,
+            reserve_links=reserve_sockets,
+        )
         self.policy.on_roles = self._roles_changed
         self.access = PublicAccess(self.contact, self._options, self.port)
         self.directory.protocol.send_over_link = self._send_to_directory
@@ -435,6 +445,7 @@ class Parts:
 
     def member_event(self, event: MemberEvent) -> None:
         """Report members joining and leaving."""
+        self._worker_search.members_changed()
         match event:
             case MemberJoined(peer=peer):
                 self._show("joined", peer, "is here")
@@ -484,7 +495,9 @@ class Parts:
         """Keys under which the directory lists this peer."""
         members = self.gossip.known_count
         installed_activities = installed().offer.activities if members >= WIDE else {}
-        activities = [name for name, activity in installed_activities.items() if not activity.missing]
+        owners = self.jobs.engine.leader_service.owners
+        added = {name for name, owner in owners.items() if not owner.reference.startswith(OWN)}
+        activities = [name for name, activity in installed_activities.items() if name in added and not activity.missing]
         return offers(self._own.profile.capabilities, activities, self.benchmark_service.own_score, members)
 
     async def _save_experience(self) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import traceback
 import zlib
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -46,6 +47,7 @@ class Checks:
         again: items assigned again although their results outlived the leader.
         led_at: time, peer and term of each leadership, by job.
         script_started_at: time and peer of each start of a script, by job.
+        first_task_at: when each peer first started a task, by job.
         ended_at: time of a job's first outcome.
         outcomes: outcome of a job at each leader that had one.
     """
@@ -60,6 +62,7 @@ class Checks:
         self.paths: dict[str, Path] = {}
         self.led_at: dict[str, list[tuple[float, PeerId, Term]]] = {}
         self.script_started_at: dict[str, list[tuple[float, PeerId]]] = {}
+        self.first_task_at: defaultdict[str, dict[PeerId, float]] = defaultdict(dict)
         self.ended_at: dict[str, float] = {}
         self.outcomes: dict[str, list[tuple[PeerId, JobState, dict[str, Any]]]] = {}
         self._run = run
@@ -103,6 +106,7 @@ class Checks:
     def task_started(self, peer: PeerId, opened: OpenStep, number: int) -> int:
         """A task starts; returns the number of its run."""
         self.runs += 1
+        self.first_task_at[opened.job].setdefault(peer, self._simulation.now)
         task = CODEC.decode(opened.header)["task"]
         self._runs[self.runs] = opened.job, task[1], number
         if opened.once:

@@ -71,6 +71,7 @@ class SimulatedContact:
         self, device: Device, clock: Clock, network: Network, rng: random.Random, seen: Callable[[Effect], None]
     ) -> None:
         self._loop = asyncio.get_running_loop()
+        self._seeks_members = device.seeks_members
         sealer = sealer_of(device.id, clock, rng)
         self.links = SimulatedLinks(device.host, clock, network, rng, lambda: sealer.counter)
         self.datagrams = SimulatedDatagrams(device.host, clock, network, sealer)
@@ -82,11 +83,21 @@ class SimulatedContact:
         def make_gossip(
             addresses: Callable[[PeerId], Sequence[Address]], on_event: Callable[[MemberEvent], None]
         ) -> WatchedGossip:
-            return WatchedGossip(device.host, clock, rng, self.links, self.datagrams, addresses, on_event, seen)
+            return WatchedGossip(
+                device.host,
+                clock,
+                rng,
+                self.links,
+                self.datagrams,
+                addresses,
+                on_event,
+                seen,
+                config=device.gossip_config,
+            )
 
         self.members = MemberContact(
             device.id, MESH_HASH, self.links, sealer, DurableBook(device.book), make_discovery, make_gossip,
-            spawn=self._spawn, tell=lambda _kind, _text: None, is_expelled=lambda _peer: False, networks=lambda: (),
+            spawn=self.spawn, tell=lambda _kind, _text: None, is_expelled=lambda _peer: False, networks=lambda: (),
             wall=lambda: wall_ms(clock) / 1000,
         )  # fmt: skip
 
@@ -101,15 +112,16 @@ class SimulatedContact:
         self.members.begin(listener, member)
         for topic, payload in records.items():
             self.members.publish(topic, payload)
-        self._spawn(self.members.finder.start(PORT, ()))
+        if self._seeks_members:
+            self.spawn(self.members.finder.start(PORT, ()))
         self._loop.call_soon(partial(self._look_at_load, load))
 
     def _look_at_load(self, load: Callable[[], LoadProfile]) -> None:
         self._loop.call_later(LOOK_EVERY_S, self._look_at_load, load)
         self.members.publish_load(load(), self._loop.time())
 
-    def _spawn(self, work: Coroutine[Any, Any, object]) -> None:
-        # An exception in it ends the run at once.
+    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
+        """Start a task. An exception in it ends the run at once."""
         self._loop.create_task(work).add_done_callback(lambda task: task.cancelled() or task.result())
 
     # --- events of the network ---------------------------------------------------------------------------------------

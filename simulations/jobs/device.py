@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from typing import Any
+
+from meshwit.gossip.config import GossipConfig
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.protocol.software import Software, installed, unlike
@@ -23,6 +26,8 @@ class Device:
         garbled: it has sent invalid data, so that complaints about it are right.
         offset: offset of its clock after its last process.
         suspended_s: the same for `Clock.suspended_s`.
+        seeks_members: it looks for members when it starts; not needed in a mesh that starts formed.
+        capabilities: None allows every step that it leads itself.
         book: addresses at which it has reached others.
     """
 
@@ -36,6 +41,9 @@ class Device:
         self.version = VERSION
         self.repeats = self.garbled = False
         self.offset = self.suspended_s = 0.0
+        self.seeks_members = True
+        self.capabilities: dict[str, Any] | None = None
+        self.gossip_config = GossipConfig()
         self.starts = 0
         self.disk = SimulatedDisk()
         self.book = AddressBook()

@@ -16,10 +16,10 @@ import msgspec
 
 from meshwit.gossip.config import GossipConfig
 from meshwit.gossip.effects import Effect
-from meshwit.gossip.swim import Gossip
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
+from meshwit.peer.mesh.linked_gossip import LinkedGossip
 from meshwit.peer.mesh.profile import MemberProfile
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.datagrams import FORGED_PER_HOST_S, Handler
@@ -112,9 +112,10 @@ class WatchedGossip(GossipService):
         addresses: Callable[[PeerId], Sequence[Address]],
         on_event: Callable[[MemberEvent], None],
         seen: Callable[[Effect], None],
+        config: GossipConfig | None = None,
     ) -> None:
         key = SimulatedKey(host.name)
-        core = Gossip(key.id, GossipConfig(), rng, key, verify, admits, wall_ms(clock))
+        core = LinkedGossip(key.id, config or GossipConfig(), rng, key, verify, admits, wall_ms(clock))
         super().__init__(core, links, datagrams, addresses, links.guarded(on_event), lambda _peer, _why: None)
         self._seen = seen
 

@@ -63,7 +63,7 @@ def job_device(
         registry=REGISTRY if device.has_lab else REGISTRY_WITHOUT,
         codec=CODEC,
         owners=owners_of(device.version),
-        capabilities=None,
+        capabilities=device.capabilities,
         pool=pool,
         blobs=NoBlobs(),
         send=send,

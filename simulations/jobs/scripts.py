@@ -238,7 +238,8 @@ def once_script(rng: random.Random) -> Script:
     return Script([once(rng, 1), once(rng, 2)])
 
 
-def plain_grid(count: int) -> Script:
+def plain_grid(count: int, requires: str = "") -> Script:
     """A job of one Grid step."""
-    text = f"IntCollection:ys = Grid.ForEach(x in Int.Range(0, {count})) => Lab.Square(x);"
+    options = f', ProcessingOptions(Requires: "{requires}")' if requires else ""
+    text = f"IntCollection:ys = Grid.ForEach(x in Int.Range(0, {count}){options}) => Lab.Square(x);"
     return Script([Part(text, count, lambda v, _: same(v, "ys", [x * x for x in range(count)]))])

@@ -20,6 +20,7 @@ from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.sites import SITES
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
 from simulations.scenarios.verification import VERIFICATION
+from simulations.scenarios.worker_search import WORKER_SEARCH
 
 SCENARIOS: Final[Mapping[str, Scenario]] = {
     scenario.name: scenario
@@ -50,6 +51,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         BULLETIN,
         FAIR_SHARES,
         VERIFICATION,
+        WORKER_SEARCH,
     )
 }
 """Shorter scenarios come first."""

@@ -105,6 +105,11 @@ class Leader(abc.ABC):
         self._dispatcher.left(peer, now)
         return self._after(now)
 
+    def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
+        """Take the answer to `FindWorkers`."""
+        self._dispatcher.demand.round_ended(step, had_candidates=had_candidates, now=now)
+        return self._after(now)
+
     def heard(self, peer: PeerId, now: float) -> list[Effect]:
         """Note a worker's sign of life."""
         self._dispatcher.heard(peer, now)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
+from meshwit.bench.requirements import Requirement
 from meshwit.codec import Buffer, EncodedValue
 from meshwit.events import JobEvent
 from meshwit.lang import program as ir
@@ -208,10 +209,19 @@ class BlameDevice(msgspec.Struct, frozen=True):
     count: int = 1
 
 
+class FindWorkers(msgspec.Struct, frozen=True):
+    """Link to up to `count` more members that may be able to run a step, then call `Leader.search_ended`."""
+
+    step: int
+    activities: tuple[str, ...]
+    requires: Requirement
+    count: int
+
+
 RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
 Effect: TypeAlias = (
     PrepareStep | Assign | SendToWorker | StepOver | RunInline | EmitEvent | DeliverOutcomes | JobEnded | RecordEffect
-    | ReleaseResults | CreditLender | BlockLender | BlameDevice
+    | ReleaseResults | CreditLender | BlockLender | BlameDevice | FindWorkers
 )  # fmt: skip
 
 

@@ -31,6 +31,7 @@ from meshwit.peer.leader.effects import (
     DeliverOutcomes,
     Effect,
     EmitEvent,
+    FindWorkers,
     JobEnded,
     PrepareStep,
     RecordAnswer,
@@ -137,6 +138,7 @@ class LeaderService:
         """Called with a job that may borrow, when it starts here, uses further activities, or ends."""
         self.on_verdict: Callable[[CreditLender | BlockLender], None] = lambda _: None
         self.on_blame: Callable[[BlameDevice], None] = lambda _: None
+        self.on_demand: Callable[[RunningJob, FindWorkers], None] = lambda _job, _demand: None
         self.on_step_over: Callable[[StepOver], None] = lambda _: None
         self.owners = owners
         self.blobs: BlobSource | None = None
@@ -328,6 +330,11 @@ class LeaderService:
         for job in list(self.jobs):
             self.perform(job, job.leader.worker_joined(worker, self._loop.time()))
 
+    def search_ended(self, job: RunningJob, step: int, *, had_candidates: bool) -> None:
+        """Answer `FindWorkers`."""
+        if job in self.jobs:
+            self.perform(job, job.leader.search_ended(step, had_candidates, self._loop.time()))
+
     def withhold_clusters(self, job: RunningJob) -> None:
         """Stop a job from waiting for this device's clusters, which start peers only for their owner."""
         home, job.waiting = msgspec.structs.replace(self.workers[self.me], clusters=()), ""
@@ -380,6 +387,8 @@ class LeaderService:
                     self._forget(step)
                     learn_from_step(self._codec, effect, self.speeds, self.lengths)
                     self.on_step_over(effect)
+                case FindWorkers():
+                    self.on_demand(job, effect)
                 case BlameDevice():
                     self.on_blame(effect)
                 case RunInline() if (calls := calls + 1) > QUICK_CALLS_PER_TURN:

@@ -70,6 +70,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     lender: LoanTerms | None = None
     resting: str = ""
     """Why it has no slots, in its own words."""
+    finds_workers: bool = False
+    """For the leader's device: it may have no link to some members, and performs `FindWorkers`."""
     clusters: tuple[WorkerPeer, ...] = ()
     """For the leader's device: an example of the peers that each of its clusters can start, named as the cluster."""
     has_survived: bool = False

@@ -1,21 +1,24 @@
 """Publishes this peer in the directory, and reads the addresses of others from there. Shell over a pure choice.
 
 In a mesh that gossip knows completely nobody needs a look-up, so only the peer's addresses and rare capabilities (GPUs)
-are published. In a wider mesh its activities and its speed class are published too, so that leaders find workers beyond
-their view.
+are published. In a wider mesh its speed class, its other capabilities and the activities of added controllers are
+published too, so that leaders find workers beyond their view.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
+from meshwit.bench.requirement_values import is_true
 from meshwit.dht.directory import Directory
 from meshwit.model.ids import PeerId
+from meshwit.model.records import TOPIC_LENGTH_MAX
 from meshwit.peer.wire.addresses import Address, normalised
 
 RARE: Final = ("gpu", "gpu.cuda", "gpu.metal", "gpu.opencl")
@@ -26,17 +29,38 @@ LOOK_EVERY_S: Final = 60.0
 LOOKED_AT_FIRST_S: Final = 5.0
 TTL_S: Final = 3600
 ACTIVITY_TTL_S: Final = 12 * 3600
-"""Capabilities change seldom, and there are a hundred activities: they are renewed twice a day."""
+"""Capabilities change seldom, and there are many: they are renewed twice a day."""
 SCORE_CLASSES_MAX: Final = 24
+_UNLISTED: Final = ("cpu", "memory", "jobs", "paths", "python", "program", "programs", "mine", "home", "runs_code")
+"""Groups of capabilities that nearly all devices have, or that a member record does not decide."""
+_LISTED_BY_VALUE: Final = ("os", "arch", "peer", "hostname")
+_KEY_LENGTH_MAX: Final = TOPIC_LENGTH_MAX - len("capability:")
 
 
 def offers(capabilities: Mapping[str, object], activities: Iterable[str], score: float, members: int) -> dict[str, int]:
     """The names to publish in a mesh of `members` members, each with its lifetime in seconds."""
     published = {name: TTL_S for name in RARE if capabilities.get(name)}
     if members >= WIDE:
-        published |= dict.fromkeys(activities, ACTIVITY_TTL_S)
         published[score_class(score)] = TTL_S
+        keys = [capability_key(name) for name, value in capabilities.items() if is_true(value)]
+        keys += [capability_key(name, value) for name, value in capabilities.items() if isinstance(value, str)]
+        keys += map(capability_key, activities)
+        published |= {key: ACTIVITY_TTL_S for key in keys if key and key not in published}
     return published
+
+
+def capability_key(name: str, value: str | None = None) -> str:
+    """The name in the directory of a capability, or of one of its string values; empty if it is not listed."""
+    group = name.partition(".")[0]
+    if group in _UNLISTED or (value is None and group in _LISTED_BY_VALUE):
+        return ""
+    if name in RARE:
+        return name
+    if group == "gpu":  # the only key for them that all releases publish
+        return group
+    key = name if value is None else f"{name}={value}"
+    encoded = key.encode(errors="replace")
+    return key if key.isascii() and len(key) <= _KEY_LENGTH_MAX else hashlib.sha256(encoded).hexdigest()[:32]
 
 
 def score_class(score: float) -> str:

@@ -82,9 +82,9 @@ class PersonBook:
     @property
     def own(self) -> PersonClaim:
         """The claim of this device, to be published."""
-        known = sorted(peer for peer in self._claims if self.is_own(peer))
+        known = [peer for peer in self._claims if self.is_own(peer)]  # a leader that has just linked comes last
         offers = {peer: offer for peer, offer in self._own.offers.items() if peer not in known}
-        return msgspec.structs.replace(self._own, known=tuple(known[:KNOWN_MAX]), offers=offers)
+        return msgspec.structs.replace(self._own, known=tuple(sorted(known[-KNOWN_MAX:])), offers=offers)
 
     @property
     def memory(self) -> PersonMemory:

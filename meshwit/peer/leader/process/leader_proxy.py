@@ -171,6 +171,9 @@ class LeaderProxy:
             "worker_joined", fields, {each: self._speeds.reported(each) for each in (worker.id, self._me)}
         )
 
+    def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
+        return self.request("call", "search_ended", step, had_candidates)
+
     def pause(self, now: float) -> list[Effect]:
         self.paused = True
         return self.request("call", "pause")

@@ -8,6 +8,7 @@ for the previous leader.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol, assert_never
@@ -30,6 +31,7 @@ from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_work
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.leader.steps.worker_demand import WorkerDemand
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import NO_ITEMS, CancelItems, CloseStep, ReturnItems, span
@@ -78,6 +80,7 @@ class Dispatcher:
         self.workers: dict[PeerId, WorkerPeer] = {}
         self.names: dict[PeerId, str] = {}
         self.recovered = RecoveredWork()
+        self.demand = WorkerDemand()
         self._journal_effects = journal_effects
         self._give_up = give_up
         self._pending_intents = PendingIntents()
@@ -120,7 +123,11 @@ class Dispatcher:
         borrows = not step.is_complete or step.total >= BORROWED_ITEMS_MIN
         return (each for each in self.workers.values() if each.id not in step.refused and (borrows or not each.lender))
 
-    def able_clusters(self, step: StepRun, activities: Sequence[Activity]) -> list[str]:
+    def able_clusters(self, step: StepRun, activities: Sequence[Activity]) -> bool:
+        """True if a cluster could start a peer that runs a step, or a search could find one."""
+        return self.demand.may_find(step, activities) or bool(self._name_clusters(step, activities))
+
+    def _name_clusters(self, step: StepRun, activities: Sequence[Activity]) -> list[str]:
         """The clusters that have no peer now, but could start one that runs a step."""
         able, _ = eligible_workers(idle_clusters(self.workers.values()), activities, step.settings, self._owners)
         return [each.name for each in able]
@@ -136,7 +143,7 @@ class Dispatcher:
     def why_waiting(self) -> str:
         """The `waiting_reason` of the first step that has one."""
         reasons = (
-            waiting_reason(step, self.workers, self.names, self.able_clusters(step, self._activities[number]))
+            waiting_reason(step, self.workers, self.names, self._name_clusters(step, self._activities[number]))
             for number, step in self.steps.items()
         )
         return next(filter(None, reasons), "")
@@ -189,6 +196,7 @@ class Dispatcher:
             for worker in workers:
                 self._join(step, worker, now)
             self.carry_out(step, step.scheduler.start(now), now)
+            self.demand.watch(step, activities, now)
 
     def close(self, step: StepRun, *, cancel: bool) -> None:
         """Drop a step, and notify its workers."""
@@ -199,6 +207,7 @@ class Dispatcher:
         del self._activities[step.number]
         self._pending_intents.forget(step.number)
         self._barred.forget(step.number)
+        self.demand.forget(step.number)
         for peer in sorted(step.opened):
             self._effects.append(SendToWorker(peer, CloseStep(step.number, cancel)))
         seen = step.scheduler.seen()
@@ -220,6 +229,10 @@ class Dispatcher:
         before = self.workers.get(worker.id)
         self.workers[worker.id] = worker
         self.names[worker.id] = worker.name
+        if worker.home:
+            self.demand.is_enabled = worker.finds_workers
+            for number, step in self.steps.items():
+                self.demand.watch(step, self._activities[number], now)
         changed = before is not None and (
             (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
         )
@@ -234,9 +247,18 @@ class Dispatcher:
                     self.granted(step.number, worker.id, worker.slots, now)
                     if step.single and not worker.slots:
                         self.add_fallback_peer(step, worker.id, now)
-            elif worker in self.eligible(step, self._activities[step.number]):
+            elif self._is_eligible(step, worker):
                 self._join(step, worker, now)
             self.replace_resting(step, now)
+
+    def _is_eligible(self, step: StepRun, worker: WorkerPeer) -> bool:
+        """As `eligible`, which takes time for every worker, and is only needed if they affect each other."""
+        activities = self._activities[step.number]
+        if step.single or step.settings.peers_max or worker.lender or worker.id in step.refused:
+            return worker in self.eligible(step, activities)
+        eligible, left_out = eligible_workers([worker], activities, step.settings, self._owners)
+        step.left_out = {name: reason for name, reason in step.left_out.items() if name != worker.name} | left_out
+        return bool(eligible)
 
     def replace_resting(self, step: StepRun, now: float) -> None:
         """In a step for a limited number of peers, one that rests gives up its place when its tasks have ended."""
@@ -257,6 +279,7 @@ class Dispatcher:
                 step.refused.pop(peer, None)
             if peer in step.workers:
                 step.away.add(peer)
+                self.demand.worker_lost(step.number, now)
             self._leave(step, peer, now)
 
     def refused(self, number: int, peer: PeerId, reason: str, now: float) -> bool:
@@ -461,6 +484,8 @@ class Dispatcher:
 
     def tick(self, now: float) -> None:
         """Run the schedulers that are due, and lift expired bars on peers."""
+        if not self.paused:
+            self._effects += self.demand.start_rounds(now)
         for number, peer in self._barred.over(now):
             self._lift(self.steps[number], peer, now)
         for step in list(self.steps.values()):
@@ -473,6 +498,8 @@ class Dispatcher:
     def next_deadline(self) -> float | None:
         """Time at which `tick` is due."""
         earliest = self._barred.next_end()
+        if not self.paused and (search_due := self.demand.next_deadline()) < (earliest or math.inf):
+            earliest = search_due
         for step in self.steps.values():
             due = step.scheduler.next_deadline()
             if due is not None and (earliest is None or due < earliest):

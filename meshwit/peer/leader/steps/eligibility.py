@@ -111,7 +111,9 @@ def with_programs(
             return True
         return any(each.name == name for each in conditions(required(activities)))
 
-    return msgspec.structs.replace(settings, requires=with_program_names(settings.requires, is_capability))
+    may_be_either = any(worker.finds_workers for worker in workers)
+    requires = with_program_names(settings.requires, is_capability, may_be_either=may_be_either)
+    return msgspec.structs.replace(settings, requires=requires)
 
 
 def left_to_worker(worker: WorkerPeer, activities: Sequence[Activity], settings: StepSettings) -> Requirement | None:

@@ -1,0 +1,1 @@
+"""The search for workers among the members that have no link to this peer."""
