@@ -37,8 +37,9 @@ class BareTls(System):
             multiprocessing.get_context("spawn").Process(target=_serve, args=(listening.getsockname(),)).start()
         self.lines = [stack.enter_context(context.wrap_socket(listening.accept()[0], server_side=True)) for _ in SPEEDS]
 
-    def finish(self, works: Sequence[float], variant: str) -> None:
+    def finish(self, works: Sequence[float], variant: str) -> Sequence[float]:
         """It needs no warming up."""
+        return [-work for work in works]
 
     def double(self, arrays: Sequence[Any]) -> Sequence[Any]:
         results: list[Any] = [None] * len(arrays)

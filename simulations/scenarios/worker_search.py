@@ -1,8 +1,8 @@
 """Jobs in a mesh that is far larger than a view: the leader finds its workers in the directory.
 
-Every peer runs the product's gossip, links, directory and job services. Forming such a mesh takes too long, so it
-starts formed: views, routing tables and the entries of speed classes are filled in, and only the leader opens links. The
-peers with a GPU publish their own entries.
+Every peer runs the product's gossip, links, directory and job services. To keep a run within minutes, the mesh starts
+formed: views, routing tables and the entries of speed classes are filled in. Only the leader opens links, and the
+others probe seldom and push no rumors. The peers with a GPU publish their own entries.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import msgspec
 from meshwit.dht.directory import Directory
 from meshwit.dht.keys import LEVEL_MAX, key_of, topic_of
 from meshwit.dht.routing import Contact
+from meshwit.gossip.config import GossipConfig
 from meshwit.gossip.effects import MemberJoined, RecordChanged
 from meshwit.model.ids import PeerId, id_bytes
 from meshwit.outcome import JobState
@@ -38,6 +39,9 @@ CONTACTS: Final = 20
 STALE_SHARE: Final = 0.01
 """Peers that are dead, but still listed."""
 KILLED_WORKERS: Final = 10
+QUIET: Final = GossipConfig(
+    probe_period_s=30, probe_period_large_s=30, sync_join_s=600, sync_period_s=600, revive_period_s=30, fanout=0
+)
 LIMIT_S: Final = 60.0
 
 
@@ -54,7 +58,7 @@ class WideMesh:
         for device in mesh.devices:
             shared_book.add_announced(device.id, [self._addresses[device.id]], 0.0)
         for device in mesh.devices[1:]:
-            device.book = shared_book
+            device.book, device.gossip_config = shared_book, QUIET
         self.leader, *others = peers = [mesh.start(device) for device in mesh.devices]
         for peer in others:
             peer.contact.members.close()
@@ -178,6 +182,5 @@ WORKER_SEARCH: Final = Scenario(
         Figure("share of peers used", "min", "", 0.75, at_least=True),
     ),
     sizes=(400,),
-    seeds=1,
     long_sizes=(2000,),
 )
