@@ -37,7 +37,7 @@ PEERS = 5
 REST_S = 5.0
 ROUNDS_MIN = 3
 GROWTH_MAX = {"MB": 3, "descriptors": 2, "threads": 2, "processes": 1, "temporary files": 2}
-"""Allowed growth. A third of an hour has about seven rounds, so one leaked object per round exceeds each count."""
+"""Allowed growth. A third of an hour has at least three rounds, so one leaked object per round exceeds each count."""
 DISK_BYTES_MAX = {
     "home/peers/*/jobs.sqlite*": job_store.BYTES_MAX,
     "home/peers/*/past_jobs.sqlite*": past_jobs.BYTES_MAX,

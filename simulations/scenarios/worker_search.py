@@ -38,9 +38,15 @@ CONTACTS: Final = 20
 """Initial contacts of a routing table: this many on each side by id, and as many at random."""
 STALE_SHARE: Final = 0.01
 """Peers that are dead, but still listed."""
-KILLED_WORKERS: Final = 10
+KILLED_WORKERS: Final = 3
 QUIET: Final = GossipConfig(
-    probe_period_s=30, probe_period_large_s=30, sync_join_s=600, sync_period_s=600, revive_period_s=30, fanout=0
+    probe_period_s=30,
+    probe_period_large_s=30,
+    sync_join_s=600,
+    sync_period_s=600,
+    revive_period_s=30,
+    gossip_period_s=30,
+    fanout=0,
 )
 LIMIT_S: Final = 60.0
 

@@ -21,6 +21,7 @@ from simulations.scenarios.failover_costs import JOB_COSTS
 from simulations.scenarios.fair_shares import FAIR_SHARES
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
+from simulations.scenarios.worker_search import WORKER_SEARCH
 
 SHORT = {
     "killed": [Task("killed", seed, 8, 0.0) for seed in range(4)],
@@ -48,7 +49,7 @@ SHORT = {
 
 
 def test_each_scenario_has_a_short_version():
-    jobs = {each.name for each in (TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, *JOB_COSTS, FAIR_SHARES)}
+    jobs = {each.name for each in (TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH)}
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 
@@ -60,6 +61,12 @@ def test_its_targets_are_reached_and_a_seed_is_one_run(name):
     assert [fault for played in runs for fault in played.faults] == []
     assert passed(SCENARIOS[name], runs), [each.samples for each in runs]
     assert play(tasks[0]).digest == runs[0].digest
+
+
+@pytest.mark.long
+def test_a_leader_finds_workers_outside_its_view():
+    played = play(Task(WORKER_SEARCH.name, 1, 400, 0.0))
+    assert not played.faults and passed(WORKER_SEARCH, [played]), played
 
 
 def test_the_same_seed_is_the_same_run_in_processes_that_hash_differently(monkeypatch):

@@ -9,15 +9,20 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 from meshwit.model.ids import PeerId, short
 from meshwit.model.network_path import NetworkPath, differs
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mesh import profile
+from meshwit.peer.mesh.neighbour_selection import LINKS_MAX
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.network.path_choice import spread_over_sites
+from meshwit.peer.system.delayed_call import DelayedCall
 from meshwit.plugins.registry import OWN
+
+RANK_AFTER_S: Final = 0.25
 
 
 class JobPeers:
@@ -37,6 +42,7 @@ class JobPeers:
     ) -> None:
         self._services = services
         self._roster = roster
+        self._ranking = DelayedCall(RANK_AFTER_S, self._rank_standbys)
         self._offered_paths: dict[PeerId, NetworkPath | None] = {}
         self._linked_peers = linked_peers
         self._knows_me = knows_me
@@ -48,7 +54,7 @@ class JobPeers:
         self._has_survived[peer] = bool(instance) and self._instances.get(peer) == instance
         self._instances[peer] = instance
         self._offer(peer)
-        self._rank_standbys()
+        self._standbys_changed()
         self.path_measured(peer)
 
     def path_measured(self, peer: PeerId) -> None:
@@ -58,7 +64,7 @@ class JobPeers:
             self._services.replicated.replication.core.liveness.paths[peer] = path
         if differs(path, self._offered_paths.get(peer)):
             self._offer(peer)
-            self._rank_standbys()
+            self._standbys_changed()
 
     def link_down(self) -> None:
         """The link to a peer has ended."""
@@ -69,7 +75,7 @@ class JobPeers:
         if topic in (profile.MEMBER, profile.LOAD, profile.SCORE, profile.RATES):
             self._offer(owner)
             if topic != profile.RATES:
-                self._rank_standbys()
+                self._standbys_changed()
 
     def _offer(self, peer: PeerId) -> None:
         """Tell jobs what a peer can do now, if it may work for them."""
@@ -97,6 +103,13 @@ class JobPeers:
                 has_survived=self._has_survived.get(peer, False),
             )
         )  # fmt: skip
+
+    def _standbys_changed(self) -> None:
+        """Rank again. With many links, changes come in bursts, and ranking after each would take quadratic time."""
+        if len(self._services.leader_service.workers) > LINKS_MAX:
+            self._ranking.request()
+        else:
+            self._rank_standbys()
 
     def _rank_standbys(self) -> None:
         """Rank candidates for standbys: other devices first, then those with the same controllers, so that a step
