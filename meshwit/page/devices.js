@@ -4,14 +4,19 @@ import { h } from './elements.js';
 import { button, doing, jobAddress, titleOf } from './parts.js';
 import { ask, every, isOwners } from './peer.js';
 import { sharing } from './sharing.js';
-import { bytes, count, duration, now, number } from './texts.js';
+import { table } from './tables.js';
+import { bytes, compareNames, count, duration, now, number } from './texts.js';
 
 const HERE = ['alive', 'suspect'];
+/** More devices than this are rows of a table, and a search brings back their cards. */
+const CARDS_MAX = 24;
 
 export function devices(redraw, shared) {
   let known = null;
   let invitation = null;
   let queue = { jobs: [], devices: [] };
+  let words = '';
+  let opened = '';
   const links = sharing(redraw);
 
   const stop = every(2000, async () => {
@@ -28,7 +33,7 @@ export function devices(redraw, shared) {
   function page() {
     if (!known) return h('p.empty', null, 'Loading…');
     const here = known.filter((each) => HERE.includes(each.state));
-    const away = known.filter((each) => !HERE.includes(each.state));
+    const found = known.filter((peer) => matches(peer, words));
     return [
       h(
         'div.heading',
@@ -65,6 +70,67 @@ export function devices(redraw, shared) {
         : null,
       (shared.mesh?.pending ?? []).map(waiting),
       (shared.mesh?.notices ?? []).map(notice),
+      known.length > CARDS_MAX || words ? overview(here) : null,
+      found.length > CARDS_MAX ? rows(found) : cards(found),
+      found.length ? null : h('p.empty', { key: 'none' }, 'No device matches.'),
+    ];
+  }
+
+  function overview(here) {
+    const working = here.filter((peer) => !peer.resting && !peer.drained);
+    const sum = (of) => working.reduce((total, peer) => total + of(peer), 0);
+    const slots = sum((peer) => peer.slots);
+    const inUse = sum((peer) => Math.max(0, peer.slots - peer.free_slots));
+    const totals = [
+      `${number(inUse)} of ${count(slots, 'slot')} in use`,
+      shared.mesh?.is_partial && `this device tracks only some of about ${count(shared.mesh.peers_known, 'member')}`,
+      here.length > working.length && `${number(here.length - working.length)} not taking work`,
+      known.length > here.length && `${number(known.length - here.length)} offline`,
+    ];
+    const oninput = ({ target }) => {
+      words = target.value;
+      redraw();
+    };
+    return h(
+      'div.heading',
+      { key: 'overview' },
+      h('p', null, totals.filter(Boolean).join(' · ')),
+      h('input', {
+        type: 'search',
+        value: words,
+        placeholder: 'Name, owner, GPU or state',
+        'aria-label': 'Search devices',
+        oninput,
+      }),
+    );
+  }
+
+  /** This device comes first, then those with problems; offline ones come last. A name opens the device's card. */
+  function rows(peers) {
+    const rank = (peer) =>
+      peer.me ? 0 : !HERE.includes(peer.state) ? 3 : peer.failures || peer.state !== 'alive' ? 1 : 2;
+    const ordered = [...peers].sort((a, b) => rank(a) - rank(b) || compareNames(a.name, b.name));
+    const cells = (peer) => {
+      const isOpen = opened === peer.id;
+      const onclick = () => {
+        opened = isOpen ? '' : peer.id;
+        redraw();
+      };
+      const name = h('button.opener', { onclick, 'aria-expanded': String(isOpen) }, peer.name);
+      const state = isOpen ? h('ul.devices', null, device(peer)) : stateOf(peer);
+      return [peer.id, name, state, number(Math.round(peer.score)), peer.gpus[0] ?? '', peer.person, peer.note];
+    };
+    return h(
+      'div.many',
+      { key: 'many' },
+      table('Devices', ['Device', 'State', 'Score', 'GPU', 'Owner', 'Note'], ordered.map(cells)),
+    );
+  }
+
+  function cards(peers) {
+    const here = peers.filter((peer) => HERE.includes(peer.state));
+    const away = peers.filter((peer) => !HERE.includes(peer.state));
+    return [
       h('ul.devices', { key: 'here' }, here.map(device)),
       away.length
         ? h('section', { key: 'away' }, h('h2', null, 'Offline'), h('ul.devices', null, away.map(device)))
@@ -208,6 +274,14 @@ export function devices(redraw, shared) {
 
 /** True if the device is paused. Matches the note that `meshwit rest` sets, in current and older releases. */
 const isResting = (peer) => /(reserved for|left to) its owner/.test(peer.note);
+
+const stateOf = (peer) =>
+  peer.state === 'alive' ? activity(peer) : peer.state === 'suspect' ? 'Not responding' : 'Offline';
+
+const matches = (peer, words) =>
+  [peer.name, peer.person, peer.note, stateOf(peer), ...peer.gpus].some((text) =>
+    text.toLowerCase().includes(words.trim().toLowerCase()),
+  );
 
 function activity(peer) {
   if (peer.resting || peer.drained) return 'Not taking work';

@@ -26,7 +26,7 @@ import { sheet, values } from './results.js';
 import { shares } from './shares.js';
 import { fill } from './start.js';
 import { timeline } from './timeline.js';
-import { clock, count, day, duration, ending, now, number } from './texts.js';
+import { clock, count, day, duration, ending, listSome, now, number } from './texts.js';
 
 /** States in which a job has an outcome. An interrupted job has none yet. */
 const LIVES = ['running', 'paused'];
@@ -351,7 +351,7 @@ export function job(redraw, shared, id, place) {
             h(
               'span.quiet',
               null,
-              ` ${count(cause.count, labels ? 'frame' : nounOf(view))}: ${shortList([...cause.items].map(names.number))} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
+              ` ${count(cause.count, labels ? 'frame' : nounOf(view))}: ${shortList([...cause.items].map(names.number))} ${cause.devices.size ? ` · on ${listSome([...cause.devices])}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
             ),
           ),
           cause.text ? h('pre', null, cause.text) : null,
@@ -372,7 +372,10 @@ export function job(redraw, shared, id, place) {
           h(
             'ul',
             null,
-            [...story.leftOut].map(([name, reason]) => h('li', null, h('b', null, name), ` ${reason}`)),
+            [...new Set(story.leftOut.values())].map((reason) => {
+              const names = [...story.leftOut.keys()].filter((name) => story.leftOut.get(name) === reason);
+              return h('li', null, h('b', null, listSome(names)), `${names.length > 1 ? ': each' : ''} ${reason}`);
+            }),
           ),
         )
       : null;

@@ -5,6 +5,7 @@ import { balances, lending } from './exchange.js';
 import { button } from './parts.js';
 import { ask, every, isOwners, may } from './peer.js';
 import { numberField, saving, table } from './tables.js';
+import { listSome } from './texts.js';
 
 const ROLES = ['admin', 'member', 'guest', 'viewer'];
 const GROUPS = { person: 'Person', job: 'Job', day: 'Day', device: 'Device' };
@@ -34,7 +35,7 @@ export function people(redraw) {
     const hasLink = person.links.length > 0;
     const devices = hasLink
       ? `link on ${person.links.join(', ')}`
-      : person.devices.map((each) => `${each.name}${each.online ? '' : ' (offline)'}`).join(', ');
+      : listSome(person.devices.map((device) => `${device.name}${device.online ? '' : ' (offline)'}`));
     if (!isAdmin) return [person.id, name, person.role, devices, person.weight, person.slots_max || 'none'];
     const question = `Remove ${person.name} and their ${hasLink ? 'link' : 'devices'}? Their unfinished jobs are cancelled.`;
     return [

@@ -1,7 +1,9 @@
 // Work per device: the items that each completed, next to its planned share.
 
 import { h } from './elements.js';
-import { number } from './texts.js';
+import { count, number } from './texts.js';
+
+const ROWS_SHOWN = 12;
 
 /** One row per device; `planned` and `done` map names to item counts. Omitted for a single device. */
 export function shares(planned, done) {
@@ -12,10 +14,7 @@ export function shares(planned, done) {
   const rows = names
     .map((name) => ({ name, share: (planned.get(name) ?? 0) / plan, items: done[name] ?? 0 }))
     .sort((a, b) => b.items - a.items || b.share - a.share);
-  return h(
-    'section',
-    { key: 'shares' },
-    h('h2', null, 'Work per device'),
+  const table = (some) =>
     h(
       'table',
       null,
@@ -33,7 +32,7 @@ export function shares(planned, done) {
       h(
         'tbody',
         null,
-        rows.map(({ name, share, items }) =>
+        some.map(({ name, share, items }) =>
           h(
             'tr',
             null,
@@ -44,8 +43,23 @@ export function shares(planned, done) {
           ),
         ),
       ),
-    ),
+    );
+  const rest = rows.slice(ROWS_SHOWN);
+  const restItems = rest.reduce((sum, row) => sum + row.items, 0);
+  return h(
+    'section',
+    { key: 'shares' },
+    h('h2', null, 'Work per device'),
+    table(rows.slice(0, ROWS_SHOWN)),
+    rest.length
+      ? h(
+          'details',
+          null,
+          h('summary', null, `${count(rest.length, 'more device')}: ${count(restItems, 'item')}`),
+          table(rest),
+        )
+      : null,
   );
 }
 
-const percent = (share) => `${Math.round(share * 100)} %`;
+const percent = (share) => `${(share * 100).toFixed(share > 0 && share < 0.01 ? 1 : 0)} %`;

@@ -61,3 +61,10 @@ export function ending({ remaining_s, remaining_low_s: low, remaining_high_s: hi
   const range = low !== null && high !== null && from !== to ? ` (${from} to ${to})` : '';
   return `ends at about ${clock(at + remaining_s)}${range}`;
 }
+
+/** `den, attic and 298 more`. */
+export const listSome = (names, most = 8) =>
+  names.slice(0, most).join(', ') + (names.length > most ? ` and ${number(names.length - most)} more` : '');
+
+/** Sorts `node9` before `node10`. */
+export const compareNames = new Intl.Collator(undefined, { numeric: true }).compare;

@@ -3,11 +3,12 @@
 import { h } from './elements.js';
 import { steer } from './parts.js';
 import { every } from './peer.js';
-import { clock, clockWithSeconds, count, duration, number } from './texts.js';
+import { clock, clockWithSeconds, compareNames, count, duration, number } from './texts.js';
 
 const LABELS = 120;
 const AXIS = 22;
 const HEIGHT_MAX = 1200;
+const LABEL_HEIGHT = 16;
 const ATTEMPTS_MAX = 10000;
 const SLOW_S = 0.5;
 const SLOW_SHOWN = 8;
@@ -37,7 +38,7 @@ export function timeline(redraw, id, began, endOf, attempts, job) {
       .map((_, lane) => lane)
       .sort(
         (a, b) =>
-          found.lanes[a].peer.localeCompare(found.lanes[b].peer) || found.lanes[a].worker - found.lanes[b].worker,
+          compareNames(found.lanes[a].peer, found.lanes[b].peer) || found.lanes[a].worker - found.lanes[b].worker,
       );
     const rows = new Map(order.map((lane, row) => [lane, row]));
     view = {
@@ -154,8 +155,10 @@ export function timeline(redraw, id, began, endOf, attempts, job) {
       if (x(at) + 4 + pen.measureText(text).width < width && text !== before) pen.fillText(text, x(at) + 4, 12);
       before = text;
     }
+    let labelsEnd = 0;
     view.lanes.forEach(({ peer }, row) => {
-      if (row && view.lanes[row - 1].peer === peer) return;
+      if ((row && view.lanes[row - 1].peer === peer) || row * lane < labelsEnd) return;
+      labelsEnd = row * lane + LABEL_HEIGHT;
       pen.fillStyle = colour('ink');
       pen.fillText(peer.length > 16 ? `${peer.slice(0, 15)}…` : peer, 0, AXIS + row * lane + 14);
     });

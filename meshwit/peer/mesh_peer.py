@@ -254,6 +254,10 @@ class MeshPeer:
             msgspec.structs.replace(view, person=persons.get(PeerId(view.id), ""), own=parts.is_own(PeerId(view.id)))
             for view in map(parts.access.with_route, peer_views([own, *others, *self._away()], __version__))
         ]
+        if self._is_partial:
+            for index, view in enumerate(views):
+                if not view.me and view.id not in parts.gossip.members:
+                    views[index] = msgspec.structs.replace(view, note="not tracked here, so it may be online")
         return list(map(parts.health.describe, views))
 
     def mesh(self) -> MeshView:
@@ -267,6 +271,7 @@ class MeshPeer:
             me=peers[0],
             peers_alive=sum(one.state in ("alive", "suspect") for one in peers),
             peers_known=max(len(peers), parts.gossip.known_count),
+            is_partial=self._is_partial,
             open=membership.open,
             pending=[each for _, each in self._pending()],
             other_meshes=parts.mesh_merger.other_meshes(),
@@ -439,6 +444,10 @@ class MeshPeer:
             remembered_name=entry.name if entry is not None else "",
             unlinked_s=parts.contact.unlinked_s(member.id),
         )
+
+    @property
+    def _is_partial(self) -> bool:
+        return self.parts.gossip.known_count > len(self.parts.gossip.alive()) + 1
 
     def _away(self) -> list[KnownPeer]:
         """Members that were seen before this peer started, and not since."""

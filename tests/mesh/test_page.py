@@ -342,3 +342,22 @@ def test_a_lost_connection_shows_and_mends(sites, browser):
     expect(page.get_by_role("alert")).to_contain_text("No answer since", timeout=PATIENCE_MS)
     sites[1].thaw()
     expect(page.locator(".connection")).to_have_text("live", timeout=PATIENCE_MS)
+
+
+@pytest.mark.long
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_hundreds_of_devices_are_a_table_with_a_search(sites, browser):
+    other = sites[1].peers()["d0"]
+    many = [other | {"id": str(number), "name": f"node{number}"} for number in range(300)]
+    many[7]["state"], many[200]["state"] = "dead", "suspect"
+    page = open_page(browser, sites[1])
+    page.route("**/v1/peers", lambda route: route.fulfill(json=many))
+    page.get_by_role("link", name="Devices").click()
+    expect(names := page.locator("tbody th")).to_have_count(300, timeout=PATIENCE_MS)
+    assert (names.first.inner_text(), names.last.inner_text()) == ("node200", "node7")
+    page.get_by_role("button", name="node3", exact=True).click()
+    expect(page.locator(".devices h2")).to_have_text(["node3"], timeout=PATIENCE_MS)
+    assert not Axe().run(page).response["violations"]
+    page.get_by_label("Search devices").fill("offline")
+    expect(page.locator(".devices h2")).to_have_text(["node7"], timeout=PATIENCE_MS)
+    assert is_harmless(page)

@@ -15,7 +15,7 @@ from meshwit.bench.requirements import Requirement, parse_requirement
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.hosting.up_table import OPEN, LiveTable, offer_texts, other_meshes_text, pending_texts
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
-from meshwit.cli.output.peer_formatting import mesh_text, peer_lines
+from meshwit.cli.output.peer_formatting import mesh_text, peer_lines, summarize_peers
 from meshwit.cli.output.terminal import colorize, count_text, is_terminal, sanitize
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
@@ -23,7 +23,7 @@ from meshwit.client.device.local_peer import reach
 from meshwit.client.errors import CommandError
 from meshwit.client.working_alone import notice_texts
 from meshwit.file_view.support import FILE_VIEW, OBSTACLE, TURNED_OFF, explain_copying
-from meshwit.model.display_text import list_some
+from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.peer.control.api import MeshView, PeerView
 from meshwit.peer.leader.steps.capable_peers import capable
 
@@ -72,6 +72,8 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
     needs_note = capable is not None or any(view.failures or view.drained for view in views)
     console.show("\n".join(peer_lines(views, width, keep="note" if needs_note else "")))
     console.say(mesh_text(mesh))
+    if len(views) > DEVICES_NAMED_MAX:
+        console.say(summarize_peers(views))
     for text in _describe_file_means(views):
         console.say(sanitize(text))
     if capable is not None:

@@ -15,6 +15,7 @@ from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_repo
 from meshwit.cli.output.columns import format_table
 from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
+from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.model.ids import short
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PersonChange, PersonDevice, PersonView, RoleName
@@ -45,7 +46,10 @@ def _cells(person: PersonView) -> tuple[str, ...]:
         notes = [device.role] * (device.role != person.role) + ["offline"] * (not device.online)
         return shown(device.name) + (f" ({', '.join(notes)})" if notes else "")
 
-    name, devices = shown(person.name) + " (you)" * person.me, ", ".join(map(device_text, person.devices))
+    name, devices = (
+        shown(person.name) + " (you)" * person.me,
+        list_some(list(map(device_text, person.devices)), DEVICES_NAMED_MAX),
+    )
     if person.links:
         devices = f"dashboard link on {', '.join(map(shown, person.links))}"
     identifier = shown(person.id) if person.links else short(person.id)

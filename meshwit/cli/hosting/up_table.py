@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, TextIO
 
-from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines
+from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines, summarize_peers
 from meshwit.cli.output.terminal import count_text, sanitize
 from meshwit.client.device.peer_names import shown
 from meshwit.client.working_alone import notice_texts
@@ -60,6 +60,7 @@ def view_lines(mesh: MeshView, peers: Sequence[PeerView], width: int | None, row
         yield Line(row, "" if peer.state == "alive" else "dim")
     if len(ordered) > rows_max:
         yield Line(f"and {count_text(len(ordered) - rows_max, 'more peer')}", "dim")
+        yield Line(f"in all: {summarize_peers(peers)}", folds=True)
     for text in pending_texts(mesh.pending)[:PENDING_MAX]:
         yield Line(text, "bold yellow", folds=True)
     for text in offer_texts(mesh.offers)[:PENDING_MAX]:

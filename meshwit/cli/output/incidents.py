@@ -5,6 +5,7 @@ from __future__ import annotations
 from meshwit import events
 from meshwit.cli.output.terminal import one_line
 from meshwit.cli.output.watching import Watcher
+from meshwit.model.display_text import group_reasons
 from meshwit.model.incidents import JobIncidents, earlier_run_text, waiting_text
 
 
@@ -27,9 +28,13 @@ class Incidents(JobIncidents):
     def __call__(self, event: events.JobEvent) -> None:
         """Note the event, then show it."""
         if self._names_left_out and isinstance(event, events.PeersLeftOut):
-            for name, reason in sorted(event.peers.items()):
-                if self.left_out.get((name, event.activity)) != reason:
-                    self.say(f"{one_line(event.activity, 60)} without {one_line(name, 60)}: {one_line(reason, 300)}")
+            news = {
+                one_line(name, 60): reason
+                for name, reason in sorted(event.peers.items())
+                if self.left_out.get((name, event.activity)) != reason
+            }
+            for names, reason in group_reasons(news):
+                self.say(f"{one_line(event.activity, 60)} without {names}: {one_line(reason, 300)}")
         if self._names_earlier_runs and isinstance(event, events.EarlierRunFound):
             self.say(earlier_run_text(event.job))
         if self._names_earlier_runs and isinstance(event, events.JobWaiting):

@@ -61,7 +61,7 @@ def peer_cells(peer: PeerView) -> tuple[str, ...]:
     return (
         shown(peer.name),
         f"{peer.score:,.0f}" if peer.score else "-",
-        f"{peer.share:.0%}" if here and peer.share else "-",
+        f"{peer.share:.{int(peer.share < 0.01)}%}" if here and peer.share else "-",
         str(peer.cores or "-"),
         rough_size(peer.memory) if peer.memory else "-",
         gpu_text(peer.gpus),
@@ -112,7 +112,25 @@ def seen_text(peer: PeerView) -> str:
 def mesh_text(mesh: MeshView) -> str:
     """The heading of a table of peers."""
     alive = f"{mesh.peers_alive:,} of {count_text(mesh.peers_known, 'peer')} alive"
+    if mesh.is_partial:
+        alive = f"about {mesh.peers_known:,} peers, {mesh.peers_alive:,} of them tracked and alive"
     return f"{shown(mesh.name)}: {alive}, this is {shown(mesh.me.name)}"
+
+
+def summarize_peers(peers: Sequence[PeerView]) -> str:
+    """Totals for a table that is too long to survey: `812 of 1,200 slots in use, 3 resting, 2 offline`."""
+    online = [peer for peer in peers if peer.state in ("alive", "suspect")]
+    working = [peer for peer in online if not (peer.resting or peer.drained)]
+    in_use = sum(max(0, peer.slots - peer.free_slots) for peer in working if peer.load_known)
+    counts = {
+        "with a GPU": sum(bool(peer.gpus) for peer in online),
+        "resting": len(online) - len(working),
+        "failing": sum(bool(peer.failures) for peer in online),
+        "not responding": sum(peer.state == "suspect" for peer in online),
+        "offline": len(peers) - len(online),
+    }
+    slots = f"{in_use:,} of {count_text(sum(peer.slots for peer in working), 'slot')} in use"
+    return ", ".join([slots, *(f"{count:,} {state}" for state, count in counts.items() if count)])
 
 
 def power_text(peer: PeerView) -> str:

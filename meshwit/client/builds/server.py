@@ -21,7 +21,7 @@ from meshwit.client.builds.remote_compilation import OBJECT, compile_request
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.each.run_streams import Placement, RunStreams
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, list_shares
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.workspace.entries import open_content
 from meshwit.workspace.paths import shown
@@ -65,7 +65,7 @@ class Build:
     def end(self) -> None:
         """Write the summary into the job's log."""
         if self._stream is not None:
-            shares = "".join(f", {count:,} on {name}" for name, count in Counter(self._devices).most_common())
+            shares = f", {list_shares(Counter(self._devices))}" if self._devices else ""
             causes = "".join(f"; {count:,}: {cause}" for cause, count in Counter(self._fallbacks).most_common())
             self._stream.report(note=f"{count_text(len(self._devices), 'file')} compiled by the mesh{shares}")
             self._stream.report(note=f"{len(self._fallbacks):,} fell back to a local compilation{causes}")

@@ -14,7 +14,7 @@ from meshwit.blob import BlobSource
 from meshwit.client import console
 from meshwit.client.each.runner import EndedRun
 from meshwit.client.executor.progress_line import hide_progress
-from meshwit.model.display_text import count_text, one_line
+from meshwit.model.display_text import count_text, list_shares, one_line
 from meshwit.programs.halting import Halting
 from meshwit.programs.templates import Template
 from meshwit.workspace.entries import Content, open_content
@@ -116,7 +116,7 @@ class JsonPrinter(RunPrinter):
 
 def summarize_runs(halting: Halting, devices: Counter[str], seconds: float) -> str:
     """The last line of a job."""
-    shares = ", ".join(f"{count:,} on {name}" for name, count in devices.most_common())
+    shares = list_shares(devices)
     failed = f", {halting.failed:,} failed" if halting.failed else ""
     halted = "; stopped by --halt" if halting.is_reached else ""
     return f"{count_text(halting.done, 'run')} in {duration_text(seconds)}{failed}{shares and ': '}{shares}{halted}"

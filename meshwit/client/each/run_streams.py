@@ -33,6 +33,7 @@ from meshwit.file_view.support import OBSTACLE, CallerView, require_local_paths,
 from meshwit.files.live_output import OutputChunk
 from meshwit.lazy import lazy_module
 from meshwit.model.borrowed_work import BorrowedWork
+from meshwit.model.display_text import group_reasons
 from meshwit.model.job_environment import current_environment
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -267,7 +268,10 @@ class RunStreams:
             self.borrowed.note(event)
         if isinstance(event, Printed) and event.item is None:
             self.warn(event.text.strip())
-        for name, reason in event.peers.items() if isinstance(event, PeersLeftOut) else ():
-            if name not in self._left_out:
-                self._left_out.add(name)
-                self.warn(f"{name} is left out: it {reason}")
+        if isinstance(event, PeersLeftOut):
+            reasons = {name: reason for name, reason in event.peers.items() if name not in self._left_out}
+            self._left_out.update(reasons)
+            for names, reason in group_reasons(reasons):
+                self.warn(
+                    f"{names} is left out: it {reason}" if names in reasons else f"{names} are left out: each {reason}"
+                )

@@ -10,6 +10,7 @@ from itertools import groupby
 
 from meshwit.client.executor import progress_line
 from meshwit.lazy import lazy_pattern
+from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
 
 _logged: set[tuple[str, str]] = set()
@@ -35,9 +36,9 @@ def show_left_out(peers: Mapping[str, str]) -> None:
         if key not in _logged:
             _logged.add(key)
             news.setdefault(reason, []).append(name)
-    for reason, names in news.items():
+    for reason, names in list(news.items())[:DEVICES_NAMED_MAX]:
         files = _FILES.search(reason)
-        who = ", ".join(names)
+        who = list_some(names, DEVICES_NAMED_MAX)
         does, it = ("does", "it") if len(names) == 1 else ("do", "each")
         if files is None:
             _log.warning("%s %s not help: %s %s", who, does, it, reason)
@@ -46,6 +47,8 @@ def show_left_out(peers: Mapping[str, str]) -> None:
             if files[1].startswith("uses shared state"):
                 why = "it exists only on this device"
             _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
+    if rest := [name for names in list(news.values())[DEVICES_NAMED_MAX:] for name in names]:
+        _log.warning("left out for other reasons: %s", list_some(rest))
 
 
 def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> None:

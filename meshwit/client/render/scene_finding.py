@@ -18,6 +18,7 @@ from meshwit.client.connection.control_client import first_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.task_errors import StreamEndedError, TaskError
+from meshwit.model.display_text import DEVICES_NAMED_MAX, group_reasons, list_some
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.views import PeerView
 from meshwit.plugins.blender.blend_file import find_strings, version_of
@@ -68,10 +69,10 @@ class FoundScene(NamedTuple):
 
     def availability(self, names: Sequence[str]) -> tuple[int, str]:
         """How many of these devices take work now, and a line that says so."""
-        resting = {name: reason for name in names if (reason := self.devices[name].get(_RESTING))}
+        resting = {name: str(reason) for name in names if (reason := self.devices[name].get(_RESTING))}
         working = [name for name in names if name not in resting]
-        start = f"rendering on {', '.join(working)}" if working else "no device can render now"
-        return len(working), start + "".join(f"; not on {name}: {reason}" for name, reason in resting.items())
+        start = f"rendering on {list_some(working, DEVICES_NAMED_MAX)}" if working else "no device can render now"
+        return len(working), start + "".join(f"; not on {name}: {reason}" for name, reason in group_reasons(resting))
 
 
 def find_scene(executor: Executor, request: RenderRequest, unsaved: Path | None = None) -> FoundScene:

@@ -243,6 +243,8 @@ class MeshView(msgspec.Struct, frozen=True, kw_only=True):
     notices: list[Finding] = []
     offers: list[OfferView] = []
     network: NetworkView = NetworkView()
+    is_partial: bool = False
+    """The mesh has more members than this peer tracks, so `peers_known` is an estimate."""
 
 
 class SharedLink(msgspec.Struct, frozen=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from meshwit.lang.offer import Activity
+from meshwit.model.display_text import DEVICES_NAMED_MAX, group_reasons, list_some
 from meshwit.peer.leader.steps.eligibility import eligible_workers
 from meshwit.peer.leader.steps.step_settings import StepSettings, required
 from meshwit.peer.leader.worker_peer import WorkerPeer
@@ -41,5 +42,9 @@ def plan_lines(
 ) -> list[str]:
     """Format a plan: `line 4, Renderer.RenderFrame: den 42 %, attic 31 %`."""
     step = activities[0].name if activities else "Grid.ForEach"
-    parts = ", ".join(f"{name} {share:.0%}".replace("%", " %") for name, share in shares) or "no peer can run it"
-    return [f"line {line}, {step}: {parts}", *(f"  without {name}: {reason}" for name, reason in left_out.items())]
+    named = [f"{name} {100 * share:.{int(0 < share < 0.01)}f} %" for name, share in shares]
+    parts = list_some(named, DEVICES_NAMED_MAX) or "no peer can run it"
+    return [
+        f"line {line}, {step}: {parts}",
+        *(f"  without {name}: {reason}" for name, reason in group_reasons(left_out)),
+    ]
