@@ -27,7 +27,7 @@ from meshwit.peer.sched.effects import Assign
 from simulations.jobs.observer import JobObserver
 
 CALLS_PER_CHECK: Final = 16
-"""Calls of a leader per check: a check takes as long as its steps have items."""
+"""Calls of a leader per check, or one per worker: a check takes as long as its steps have items."""
 
 
 class WatchedLeaderService(LeaderService):
@@ -47,7 +47,7 @@ class WatchedLeaderService(LeaderService):
     def perform(self, job: RunningJob, effects: list[Effect], report: WorkerReport | None = None) -> bool:
         recorded = super().perform(job, effects, report)
         self._calls += 1
-        if self._calls % CALLS_PER_CHECK == 0:
+        if self._calls % max(CALLS_PER_CHECK, len(self.workers)) == 0:
             assert not isinstance(job.leader, LeaderProxy)
             self._watch.check_core(self.me, job.leader.check)
         return recorded
