@@ -83,7 +83,10 @@ def many_arrays(options: argparse.Namespace) -> list[Verdict]:
         runs = {name: partial(run, each) for name, each in maps.items()}
         rows = measure(runs, rounds=options.rounds, work=2 * sum(each.nbytes for each in arrays) / 1e9, unit="GB/s")
     report("64 arrays of 8 MiB there and back", rows)
-    return at_least("arrays there and back, rate against joblib", 1.5, rows, "meshwit", ["joblib"])
+    return [
+        *at_least("arrays there and back, rate against joblib", 1.5, rows, "meshwit", ["joblib"]),
+        *at_least("arrays there and back, rate against Ray", 1, rows, "meshwit", ["Ray"]),
+    ]
 
 
 def one_array(options: argparse.Namespace) -> list[Verdict]:

@@ -31,6 +31,7 @@ from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.pycall.pickling.array_buffers import make_writable, snapshot_buffer
 from meshwit.pycall.pickling.by_value import CALL_BEGINS, FUNCTIONS, dumps_by_value
 from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.pickling.function_globals import DeferredCall
@@ -82,8 +83,8 @@ class Python(Controller):
         try:
             head, results = with_short_head(*pickled_result(_called(call, buffers or (), code)))
             # Copy: results are sent after later calls, which may overwrite the same array.
-            most = ALONE_BYTES_MAX if context.for_program else math.inf
-            return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
+            most, copy = (ALONE_BYTES_MAX, snapshot_buffer) if context.for_program else (math.inf, bytes)
+            return True, head, [context.blobs.put(part) if part.nbytes > most else copy(part) for part in results]
         except BaseException as reason:
             if not (context.for_program or isinstance(reason, Exception)):
                 raise
@@ -101,7 +102,10 @@ class Python(Controller):
         has_returned, head, parts = self.CallPickled(context, *pickles)
         head, parts = with_short_head(head, parts, RECORDED_BYTES_MAX) if not parts else (head, parts)
         is_inline = [isinstance(part, Blob) or len(part) <= RECORDED_BYTES_MAX for part in parts]
-        stored = [part if inline else context.blobs.put(part) for part, inline in zip(parts, is_inline, strict=True)]
+        stored = [
+            part if inline else context.blobs.put(memoryview(part))
+            for part, inline in zip(parts, is_inline, strict=True)
+        ]
         return has_returned, head, stored
 
 
@@ -177,7 +181,7 @@ def loaded(head: bytes, buffers: Iterable[Buffer | Blob]) -> Any:
 
 def _own(buffer: Buffer | Blob) -> Buffer:
     if not isinstance(buffer, Blob):
-        return bytearray(buffer)
+        return make_writable(buffer)
     with buffer.open() as file:  # pages are copied as they are changed
         return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
 

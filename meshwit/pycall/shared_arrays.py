@@ -6,9 +6,9 @@ with their calls, which is faster. Bytes are compared each time, since the calle
 
 from __future__ import annotations
 
-import hashlib
 import shutil
 import threading
+import zlib
 from collections import OrderedDict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -35,7 +35,7 @@ _COMPARED: Final = 1024 * 1024
 
 
 class _Known(NamedTuple):
-    sample: bytes
+    sample: int
     blob: Blob | None
 
 
@@ -108,9 +108,9 @@ class SharedArrays:
         return all(np.array_equal(data[at : at + _COMPARED], stored[at : at + _COMPARED]) for at in places)
 
 
-def _sample(data: NDArray[np.uint8]) -> bytes:
-    """Hash a sample of the bytes: another array may have reused the address."""
-    digest = hashlib.blake2b(digest_size=16)
+def _sample(data: NDArray[np.uint8]) -> int:
+    """A checksum of a sample of the bytes: another array may have reused the address."""
+    checksum = 0
     for at in range(0, len(data), max(_PIECE, len(data) // _PIECES)):
-        digest.update(data[at : at + _PIECE].data)
-    return digest.digest()
+        checksum = zlib.crc32(data[at : at + _PIECE].data, checksum)
+    return checksum

@@ -55,6 +55,7 @@ from meshwit.pycall.caller_state.program_state import (
 )
 from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_function
 from meshwit.pycall.packed_functions import PackedFunctions
+from meshwit.pycall.pickling.array_buffers import wrap_buffer
 from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling_errors import annotate_pickling_error
 from meshwit.pycall.routing import CallPattern, CallRoute, PoolFeatures, choose_route, import_name
@@ -247,10 +248,11 @@ class CallStreams:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
         for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
             buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
-        if route is CallRoute.DIRECT and isinstance(found[0], tuple) and stream.shortcut is not None:
-            return [
-                stream.shortcut.submit(found[0]) or stream.submit_many(found, labels=self._label(series, calls, ()))[0]
-            ]
+        shortcut = stream.shortcut if route is CallRoute.DIRECT and isinstance(found[0], tuple) else None
+        if shortcut is not None and (future := shortcut.submit(found[0])):
+            return [future]
+        for buffers in (item[1] for item in found if isinstance(item, tuple) and item[1]):
+            buffers[:] = map(wrap_buffer, buffers)
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
         places = [places[at] for at in good] if places else ()
         labels = self._label(series, [calls[at] for at in good], places)
@@ -303,7 +305,9 @@ class CallStreams:
         sent: list[Any] = [*buffers]
         if stream.takes_blobs:
             self._arrays.share([sent])
-        return stream.submit_many([(call, sent)], labels=() if self.here else [ItemLabel(0, 0, "")])[0]
+        return stream.submit_many(
+            [(call, [*map(wrap_buffer, sent)])], labels=() if self.here else [ItemLabel(0, 0, "")]
+        )[0]
 
     def announce(self, tasks: int) -> Stream:
         """Show that this many tasks are waiting, until the stream is closed. Clusters start peers for them."""

@@ -23,13 +23,16 @@ import threading
 import weakref
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+from meshwit.bench.cores import usable_cores
 from meshwit.codec import COPIED_BYTES_MAX
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec.messages import Later, Place, SegmentRef
-from meshwit.system import SYSTEM
+from meshwit.pycall.pickling.array_buffers import register_memory
+from meshwit.system import SYSTEM, private_mappings
 
 _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
@@ -103,6 +106,7 @@ class Segments:
         self._dropped: defaultdict[str, list[str]] = defaultdict(list)
         self._lent: defaultdict[tuple[str, str], list[object]] = defaultdict(list)
         self._orphans: set[str] = set()
+        register_memory(self)
 
     # Writing
 
@@ -224,6 +228,19 @@ class Segments:
                 raise SegmentError(f"segment {ref.name!r} of {len(mapped)} bytes has no {ref.size} at {ref.offset}")
             return self._lease(mapped, ref, sender).toreadonly()
 
+    def map_privately(self, buffer: memoryview) -> memoryview | None:
+        """A writable, copy-on-write view of a buffer that is in a segment; None if it must be copied instead."""
+        with self._lock:
+            found = self._find_lease(buffer)
+        if found is None:
+            return None
+        ref, exporter = found
+        owner = str(self._files.directory / ref.name.rpartition("-")[0])
+        if not self._may_keep(owner, ref.size):
+            return None
+        mapping = private_mappings.map_file(self._files.directory / ref.name, owner=owner, lease=exporter)
+        return None if mapping is None else memoryview(mapping)[ref.offset : ref.offset + ref.size]
+
     @property
     def held(self) -> tuple[int, int]:
         """Number of views, and their bytes."""
@@ -240,6 +257,23 @@ class Segments:
             return self._dropped.pop(sender, [])
 
     # Internals
+
+    def _may_keep(self, owner: str, size: int) -> bool:
+        """User code keeps a mapping for as long as it likes, so half of every limit is reserved for transfers."""
+        kept = private_mappings.list_mappings()
+        of_owner = [len(mapping) for mapping in kept if mapping.owner == owner]
+        if 2 * max(len(kept), self._cores * len(of_owner)) >= segments_max():
+            return False
+        try:
+            room = min(self._bytes_max, self._files.free_bytes())
+        except OSError:
+            return False
+        return 2 * (size + max(sum(map(len, kept)), self._cores * sum(of_owner))) <= room
+
+    @cached_property
+    def _cores(self) -> int:
+        """The limits are divided among about this many worker processes."""
+        return usable_cores()
 
     def _lease(self, mapped: mmap.mmap, ref: SegmentRef, sender: str) -> memoryview:
         ctypes = importlib.import_module("ctypes")
@@ -296,6 +330,17 @@ class Segments:
     def _forward_buffer(self, buffer: memoryview, reader: str) -> SegmentRef | None:
         """Forward a buffer that is (part of) a segment: name the segment again, and keep it until the reader has freed
         it."""
+        if (found := self._find_lease(buffer)) is None:
+            return None
+        ref, exporter = found
+        if (own := self._own.get(ref.name)) is None:
+            self._lent[ref.name, reader].append(exporter)
+        else:
+            own.holds[reader] += 1
+        return ref
+
+    def _find_lease(self, buffer: memoryview) -> tuple[SegmentRef, object] | None:
+        """The place of a buffer in a segment, and the object whose end releases the segment."""
         if not self._leases:
             return None
         base: Any = buffer.obj
@@ -314,14 +359,9 @@ class Segments:
             else:
                 return None
             start = interface["data"][0] - lease.address
-        own = self._own.get(lease.name)
         if start < 0 or start + buffer.nbytes > lease.size or not lease.linked:
             return None
-        if own is None:
-            self._lent[lease.name, reader].append(base)
-        else:
-            own.holds[reader] += 1
-        return SegmentRef(lease.name, lease.offset + start, buffer.nbytes)
+        return SegmentRef(lease.name, lease.offset + start, buffer.nbytes), base
 
     def _write(self, buffer: memoryview, reader: str) -> SegmentRef | None:
         self._collect()
@@ -435,27 +475,27 @@ class SegmentFiles:
     """The files of one folder, by their names."""
 
     def __init__(self, directory: Path) -> None:
-        self._directory = directory
+        self.directory = directory
         self._unremoved: set[str] = set()
 
     def names(self, pattern: str) -> list[str]:
         """The files that match a pattern."""
         try:
-            return [path.name for path in self._directory.glob(pattern)]
+            return [path.name for path in self.directory.glob(pattern)]
         except OSError:
             return []
 
     def exists(self, name: str) -> bool:
         """True if a file is there."""
-        return os.path.exists(self._directory / name)
+        return os.path.exists(self.directory / name)
 
     def free_bytes(self) -> int:
         """Free space in bytes. Raises OSError."""
-        return int(shutil.disk_usage(self._directory).free)
+        return int(shutil.disk_usage(self.directory).free)
 
     def create(self, name: str, data: memoryview) -> None:
         """Create an owner-only file. Raises OSError, leaving no file behind."""
-        (self._directory / name).touch(0o600, exist_ok=False)
+        (self.directory / name).touch(0o600, exist_ok=False)
         try:
             self.write(name, 0, data)
         except OSError:
@@ -464,13 +504,13 @@ class SegmentFiles:
 
     def write(self, name: str, at: int, data: memoryview) -> None:
         """Write into a file. Raises OSError."""
-        with (self._directory / name).open("r+b") as file:
+        with (self.directory / name).open("r+b") as file:
             file.seek(at)
             file.write(data)
 
     def mapped(self, name: str) -> mmap.mmap:
         """Map a file. Raises OSError, or ValueError if it is empty."""
-        with (self._directory / name).open("r+b") as file:
+        with (self.directory / name).open("r+b") as file:
             return mmap.mmap(file.fileno(), 0, **SYSTEM.file_mapping_options)
 
     def remove(self, name: str) -> None:
@@ -478,7 +518,7 @@ class SegmentFiles:
         self._unremoved.add(name)
         for one in list(self._unremoved):
             with contextlib.suppress(OSError):
-                _unlink(self._directory / one)
+                _unlink(self.directory / one)
                 self._unremoved.discard(one)
 
 
