@@ -55,6 +55,25 @@ def short_runs(options: argparse.Namespace) -> list[Verdict]:
     return [each for tool in tools[1:] for each in at_least(f"{tool}: true", 1, rows, tool, ["parallel"])]
 
 
+def one_run(options: argparse.Namespace) -> list[Verdict]:
+    """The time to start and end, with the default file view."""
+
+    def use_views(made):
+        made[0].variables["MESHWIT_FILE_VIEW"] = "on"
+
+    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name), prepare=use_views) as made:
+        alone, with_peer = Shell(Path(name, "work")), Shell(Path(name, "work"), made[0])
+        line = "MESHWIT_FILE_VIEW=on meshwit each true ::: 1"
+        commands = {"without a peer": partial(alone, line), "with a peer": partial(with_peer, line)}
+        contestants = {"parallel": partial(alone, "parallel true ::: 1"), **commands}
+        rows = measure(contestants, rounds=options.rounds, work=1, unit="/s")
+    report("one run of true", rows)
+    seconds = {row["name"]: row["median_s"] for row in rows}
+    return [
+        at_most(f"time over parallel's, {case}", 2.5, seconds[case] / seconds["parallel"], "x") for case in commands
+    ]
+
+
 def _serve_ssh(made, folder: Path) -> str:
     """Start sshd on the other hosts, and return the client's command. It reuses connections."""
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
@@ -127,5 +146,5 @@ def ffmpeg_example(options: argparse.Namespace) -> list[Verdict]:
 
 
 if __name__ == "__main__":
-    every = {each.__name__: each for each in (short_runs, unequal_hosts, ffmpeg_example)}
+    every = {each.__name__: each for each in (one_run, short_runs, unequal_hosts, ffmpeg_example)}
     main([every[sys.argv.pop(1)]] if set(sys.argv[1:2]) & set(every) else list(every.values()), __doc__)

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from functools import cache
+from typing import TYPE_CHECKING
 
-import psutil
-
+from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+
+if TYPE_CHECKING:
+    import psutil
+else:
+    psutil = lazy_module("psutil")
 
 
 def usable_memory_bytes() -> int:

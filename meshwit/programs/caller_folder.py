@@ -11,25 +11,30 @@ import threading
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.file_view.support import ViewTerms
+from meshwit.lazy import lazy_module
 from meshwit.model.job_environment import folder_variables
 from meshwit.programs.command_needs import CommandNeeds, function_variable
 from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.run_host import find_missing_locales
 from meshwit.system import SYSTEM
-from meshwit.workspace.ahead.manifest import CallerTraits
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.parent_folders import describe_lineage, list_project_settings
 from meshwit.workspace.paths import shown
 from meshwit.workspace.repeats import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.snapshots import FolderSnapshot, FolderView, NotPortableError
+
+if TYPE_CHECKING:
+    from meshwit.workspace.ahead import manifest
+else:
+    manifest = lazy_module("meshwit.workspace.ahead.manifest")
 
 _CHANGES_OUTPUT: Final = re.compile(r"LANG|LC_\w+|TZ")
 _OF_DEVICE: Final = frozenset({"PATH", "HOME", "PWD", "HOSTNAME", "TMPDIR", "_"})
@@ -232,14 +237,14 @@ class CallerFolder:
         return pack(RunRequest(command=b"", job=self.token, wants_leftovers=True), (), self.store)
 
     @cached_property
-    def traits(self) -> CallerTraits:
+    def traits(self) -> manifest.CallerTraits:
         """What copies on the owner's other devices need to know of this one."""
         found = folder_variables(self._environment, self.folder)
         try:
             top_names = frozenset(map(os.fsencode, os.listdir("/")))
         except OSError:  # as on Android
             top_names = frozenset(map(os.fsencode, ("sdcard", "storage", *self.folder.parts[1:2])))
-        return CallerTraits(
+        return manifest.CallerTraits(
             lineage=msgspec.msgpack.encode(describe_lineage(self.folder, Audience.OWNER)),
             real_root=os.fsencode(self.folder.drive),
             caller_programs=b"/".join(sorted(list_programs(self.search_path))),

@@ -60,6 +60,7 @@ class _KeptView:
         self._view: MountedView | None = None
         self._source: CallerFiles | RemoteFiles = CallerFiles()
         self._link: PeerLink | None = None
+        self.spare_launcher: LauncherLink | None = None
         self._job: _Job | None = None
         self._failure = "", -RETRY_S
         self._used_at = 0.0
@@ -120,7 +121,8 @@ class _KeptView:
         else:
             self._source = TracedFiles(trace) if trace else CallerFiles()
         try:
-            self._view = MountedView(LauncherLink.start(), job.shape, self._source, scratch, job.caller.folder)
+            launcher, self.spare_launcher = self.spare_launcher or LauncherLink.start(), None
+            self._view = MountedView(launcher, job.shape, self._source, scratch, job.caller.folder)
         except OSError as reason:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
@@ -193,6 +195,11 @@ class _KeptView:
 
 
 _kept: Final = _KeptView()
+
+
+def start_launcher() -> None:
+    """Start the launcher of the first view ahead of its run. Raises OSError."""
+    _kept.spare_launcher = LauncherLink.start()
 
 
 def run_in_view(program: RunningProgram, home: Path | None) -> RunReply:

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import tempfile
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeVar
 
-from meshwit.lazy import lazy_module
+from meshwit.lazy import lazy_module, lazy_pattern
 from meshwit.system import SYSTEM
 from meshwit.system.network_mounts import list_network_mounts
 
@@ -24,9 +23,9 @@ _landlock = lazy_module("meshwit.system.sandbox.landlock")
 
 T = TypeVar("T")
 _OF_THE_SYSTEM: Final = ("/tmp", "/var/tmp", "/dev", "/proc", "/sys", "/run/user", "/run/lock", "/var/cache")
-_PLACE_VARIABLE: Final = re.compile(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
-_DENIED_PATH: Final = re.compile(rb"(?m)^(?=.*Permission denied).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)")
-_NEEDS_PRIVILEGES: Final = re.compile(
+_PLACE_VARIABLE: Final = lazy_pattern(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
+_DENIED_PATH: Final = lazy_pattern(rb"(?m)^(?=.*Permission denied).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)")
+_NEEDS_PRIVILEGES: Final = lazy_pattern(
     rb"(?im)no.new.privileges|snap-confine|^mount: |"
     rb"^(?=.*(operation not permitted|failed)).*\b(mount|unshare|namespace|setuid|uid.?map|propagation)\b"
 )

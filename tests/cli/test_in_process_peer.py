@@ -25,12 +25,12 @@ from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
 from meshwit.client.device import in_process_peer
-from meshwit.client.device.in_process_peer import ensure_peer, member_folder
+from meshwit.client.device.in_process_peer import ensure_peer
 from meshwit.client.device.peer_thread import NullPrompt
 from meshwit.client.errors import ExitCode
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpError, UpOptions
-from meshwit.peer.control.runtime_file import RuntimeFile
+from meshwit.peer.control.runtime_file import RuntimeFile, member_folder
 from meshwit.peer.mesh_peer import MeshPeer
 from meshwit.peer.trust.file_lock import FileLock
 

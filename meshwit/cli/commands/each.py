@@ -1,7 +1,5 @@
 """`meshwit each`: run a program once per input, on all devices."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -241,9 +239,10 @@ def each(
                 detaching.show_id(detaching.detach(), queue, as_json=as_json)
                 return
             say(f"keep this device on until the job ends: it cannot be sent ahead, since {outcome}")
-        _begin(streams, queue, background, at_home=in_place)
-        with Interrupts() as interrupts:
-            job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
+        with streams.own_processes():
+            _begin(streams, queue, background, at_home=in_place)
+            with Interrupts() as interrupts:
+                job.run(streams, options, retries, halting, lambda: interrupts.count > 0)
         if interrupts.count:
             say("interrupted: unfinished runs were stopped")
     raise click.exceptions.Exit(ExitCode.CANCELLED if interrupts.count else halting.exit_code)

@@ -12,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.client import console
@@ -21,7 +20,6 @@ from meshwit.model.display_text import sanitize
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpError
-from meshwit.peer.system.home import MEMBERSHIP_FILE
 from meshwit.peer.trust.errors import ProfileHeldError
 
 if TYPE_CHECKING:
@@ -58,7 +56,7 @@ class InProcessPeerBlock:
     def ensure(self, say: Callable[[str], None]) -> ControlClient | None:
         """Start a peer, see `ensure_peer`."""
         self.end()
-        folder = member_folder()
+        folder = runtime_file.member_folder()
         if folder is None:
             return None
         until = time.monotonic() + OTHER_PEER_WITHIN_S
@@ -130,12 +128,3 @@ def ensure_peer(say: Callable[[str], None] = lambda _text: None) -> ControlClien
 
 def _is_held(error: Exception) -> bool:
     return isinstance(error.__cause__, ProfileHeldError)
-
-
-def member_folder(home: Path | None = None) -> Path | None:
-    """The first profile folder of this user that belongs to a member."""
-    try:
-        folders = runtime_file.profile_folders(runtime_file.home_folder(home))
-        return next((each for each in folders if (each / MEMBERSHIP_FILE).exists()), None)
-    except (OSError, RuntimeError):  # RuntimeError: a user without a home
-        return None

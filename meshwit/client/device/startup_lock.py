@@ -16,13 +16,12 @@ from typing import Final
 from meshwit.client import console
 from meshwit.client.connection.control_client import RunningPeer, find_all
 from meshwit.client.connection.waiting_peers import end_waiting
-from meshwit.client.device.in_process_peer import member_folder
 from meshwit.client.device.peer_names import shown
 from meshwit.client.device.peer_thread import TURN_FILE
 from meshwit.client.errors import CommandError
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpOptions
-from meshwit.peer.control.runtime_file import home_folder, profile_folders
+from meshwit.peer.control.runtime_file import home_folder, member_folder, profile_folders
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 

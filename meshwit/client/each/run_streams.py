@@ -48,6 +48,7 @@ from meshwit.workspace.folder_listing import Audience
 if TYPE_CHECKING:
     from meshwit.client import session
     from meshwit.client.connection.control_client import ControlClient
+    from meshwit.client.each import run_pool
     from meshwit.client.executor import remote_streams
     from meshwit.client.executor.local_streams import LocalStream
     from meshwit.peer.control import job_messages
@@ -55,6 +56,7 @@ if TYPE_CHECKING:
 else:
     session, job_messages = lazy_module("meshwit.client.session"), lazy_module("meshwit.peer.control.job_messages")
     cluster_nodes = lazy_module("meshwit.peer.queue.cluster_nodes")
+    run_pool = lazy_module("meshwit.client.each.run_pool")
     remote_streams = lazy_module("meshwit.client.executor.remote_streams")
 
 ACTIVITY: Final = "Program.Execute"
@@ -118,6 +120,7 @@ class RunStreams:
         self.name, self.warn, self._placement = name, warn, placement
         self._lock = threading.Lock()
         self._streams: dict[tuple[str, FileMeans], Stream] = {}
+        self._pool: run_pool.RunPool | None = None
         self._left_out: set[str] = set()
         self._excluded: list[str] = []
         members = peer.peers() if peer else []
@@ -160,6 +163,15 @@ class RunStreams:
         """The id under which the job is listed, once it has a stream; empty without a peer."""
         return self._calling.continues or next(iter(self._streams.values())).id
 
+    @contextlib.contextmanager
+    def own_processes(self) -> Iterator[None]:
+        """Surrounds the only job of a process. It then starts no in-process peer, unless it has requirements."""
+        if self.peer or self._placement.requires or self._placement.resources != Resources():
+            yield
+            return
+        with contextlib.closing(run_pool.RunPool(self.store)) as self._pool:
+            yield
+
     def continue_job(self, job: str) -> None:
         """Before the first stream: take the place of a job that has ended."""
         self._calling = msgspec.structs.replace(self._calling, continues=job)
@@ -188,7 +200,7 @@ class RunStreams:
         with self._lock:
             first = next(iter(self._streams.values()))
         if self.peer is None:
-            return cast("LocalStream", first).read_running(query)
+            return cast("LocalStream | run_pool.PoolStream", first).read_running(query)
         return self.peer.call(f"jobs/{first.id}/running-output", dict[int, OutputChunk], msgspec.to_builtins(query))
 
     def leave_out(self, reasons: Mapping[str, str]) -> None:
@@ -237,6 +249,8 @@ class RunStreams:
 
     def _open(self, devices: str, placement: Placement, means: FileMeans = FileMeans.COPY) -> Stream:
         requires, resources, program, duplicates, queue, local_paths = placement
+        if self._pool is not None:
+            return self._pool.open_stream(self._calling.environment)
         if self.peer is None:
             stream = session.stream(ACTIVITY, requires=requires, calling=self._calling, **resources.keywords())
             stream.on_event = self._show

@@ -36,14 +36,13 @@ from meshwit.peer.blobs.messages import Chunk, encode
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file, read_chunk
 from meshwit.peer.blobs.settings import BlobSettings
 from meshwit.peer.blobs.site_import import Site
-from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.blobs.store import EVICT_EVERY_S, BlobStore
 from meshwit.peer.blobs.transfers import TICK_S, BlobTransfers
 
 THREADS: Final = 3
 """For files and hashes: while one hashes a large file, two remain for chunks."""
 SEND_AGAIN_S: Final = 0.05
 SEND_TRIES_MAX: Final = 40
-EVICT_EVERY_S: Final = 10.0
 DIALS_MAX: Final = 3
 """Peers dialled at the same time because they have a blob."""
 _HASH: Final = re.compile(r"[0-9a-f]{64}")

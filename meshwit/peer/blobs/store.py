@@ -33,6 +33,7 @@ from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_with_same_content
 
+EVICT_EVERY_S = 10.0
 USER_BYTES_MAX = 20 * 10**9
 """Size to which a peer trims its user's blob store."""
 DEFAULT_MEDIA_TYPE = "application/octet-stream"

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from meshwit.lazy import lazy_module
-from meshwit.peer.system.home import default_folder, machine_folder
+from meshwit.peer.system.home import MEMBERSHIP_FILE, default_folder, machine_folder
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import read_start, remove_file, replace_file
 
@@ -146,3 +146,12 @@ def own_folder(home: Path) -> Path | None:
         if found is not None and found.pid == os.getpid():
             return folder
     return None
+
+
+def member_folder(home: Path | None = None) -> Path | None:
+    """The first profile folder of this user that belongs to a member."""
+    try:
+        folders = profile_folders(home_folder(home))
+        return next((folder for folder in folders if (folder / MEMBERSHIP_FILE).exists()), None)
+    except (OSError, RuntimeError):  # RuntimeError: a user without a home
+        return None

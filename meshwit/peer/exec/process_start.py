@@ -18,6 +18,7 @@ from meshwit.system import SYSTEM
 
 EARLY_MAX: Final = 4
 """A short job needs few worker processes; the pool starts more when there is work for them."""
+_WORKER_MAIN: Final = "meshwit.peer.exec.worker_main"
 _WINDOWS: Final = {
     0xC0000005: "an access violation",
     0xC0000017: "lack of memory",
@@ -51,10 +52,10 @@ class StartedProcess(NamedTuple):
 _early: list[StartedProcess] = []
 
 
-def start_early(count: int) -> None:
+def start_early(count: int, module: str = _WORKER_MAIN) -> None:
     """Start processes for the first pool of this process, `EARLY_MAX` at most. They end with this process."""
     with contextlib.suppress(OSError):  # the pool will report it
-        _early.extend(start(subprocess.DEVNULL) for _ in range(min(count, EARLY_MAX)))
+        _early.extend(start(subprocess.DEVNULL, module) for _ in range(min(count, EARLY_MAX)))
 
 
 def take(errors: IO[bytes]) -> StartedProcess:
@@ -71,7 +72,7 @@ def take(errors: IO[bytes]) -> StartedProcess:
 
 def start(
     errors: IO[bytes] | int,
-    module: str = "meshwit.peer.exec.worker_main",
+    module: str = _WORKER_MAIN,
     arguments: Sequence[str] = (),
     *,
     has_lifeline: bool = SYSTEM.has_lifeline,

@@ -6,15 +6,20 @@ import os
 import traceback
 from collections.abc import Callable
 from types import TracebackType
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from meshwit.lang import control
 from meshwit.lang.control import Failure
 from meshwit.lang.exception_messages import type_name
+from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.peer.exec.messages import FailureKind, TaskFailure
 from meshwit.pycall import worker
-from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
+
+if TYPE_CHECKING:
+    from meshwit.pycall.worker import package_watch
+else:
+    package_watch = lazy_module("meshwit.pycall.worker.package_watch")
 
 _MESSAGE_CHARS_MAX: Final = 4096
 _TRACEBACK_FRAMES_MAX: Final = 12
@@ -40,7 +45,7 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
     failure = getattr(error, "failure", None)  # of a job of the script
     span, called_in = (failure.span, failure.called_in) if isinstance(failure, Failure) else ((0, 0), ())
     shown = message[:_MESSAGE_CHARS_MAX]
-    modules = PACKAGE_WATCH.culprits(error)
+    modules = package_watch.PACKAGE_WATCH.culprits(error)
     return TaskFailure(
         kind, type_name(error), shown, _traceback(error.__traceback__), pickled, span, called_in, modules
     )

@@ -437,7 +437,7 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
     return msgspec.json.decode(parts[1], type=WorkerConfig)
 
 
-def main(runtime: type[WorkerRuntime] = WorkerRuntime) -> None:
+def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUAL_LOADER) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     told = sys.argv[1]
@@ -450,7 +450,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime) -> None:
     sys.argv[1:] = []
     # While the configuration is on its way; the first step will report an error.
     with contextlib.suppress(Exception), startup_imports():
-        importlib.import_module(_USUAL_LOADER)
+        importlib.import_module(preloaded)
     config = given or _read_config(fd_in)
     if config is None:
         return

@@ -1,0 +1,131 @@
+"""Runs the requests of a command that has no peer and no requirements directly on worker processes.
+
+Such a job needs no leader, scheduler or controller, and importing them would take longer than a short job.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import threading
+from collections.abc import Mapping
+from concurrent.futures import CancelledError, Future
+from pathlib import Path
+from typing import Any
+
+from meshwit.client.streams import Stream
+from meshwit.client.task_errors import StreamEndedError
+from meshwit.codec import Codec
+from meshwit.files.live_output import OutputChunk, OutputCursor
+from meshwit.lang.exception_messages import exception_message
+from meshwit.outcome import TaskFault
+from meshwit.peer.blobs.store import EVICT_EVERY_S, USER_BYTES_MAX, BlobStore
+from meshwit.peer.exec.batches import BatchResults, TaskBatch
+from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
+from meshwit.peer.protocol.items import RunningQuery
+from meshwit.peer.system.wakefulness import awake_while
+
+
+class RunPool:
+    """A worker pool on a thread of its own, for one stream at a time. Close it after use. Raises OSError."""
+
+    def __init__(self, store: BlobStore) -> None:
+        self._store = store
+        self._ids = itertools.count(1)
+        self._stopping = asyncio.Event()
+        self._pool = WorkerPool(
+            loader=f"{__package__}.run_worker:load",
+            codec=Codec([store.wire_type()]),
+            codec_factory=f"{__package__}.run_worker:make_codec",
+            codec_setup={"blobs": str(store.folder)},
+        )
+        self._opened: Future[tuple[asyncio.AbstractEventLoop, Path]] = Future()
+        self._thread = threading.Thread(target=asyncio.run, args=(self._serve(),), name="meshwit", daemon=True)
+        self._thread.start()
+        self._loop, self._scratch = self._opened.result()
+
+    def open_stream(self, variables: Mapping[str, str]) -> PoolStream:
+        """A stream of requests, whose programs get these variables."""
+        program = {"blobs": str(self._store.folder), "scratch": str(self._scratch), "variables": dict(variables)}
+
+        async def prepare() -> PoolStream:
+            return PoolStream(self._pool, next(self._ids), program)
+
+        return asyncio.run_coroutine_threadsafe(prepare(), self._loop).result()
+
+    def close(self) -> None:
+        """End the worker processes and their programs, and remove their files."""
+        self._loop.call_soon_threadsafe(self._stopping.set)
+        self._thread.join()
+
+    async def _serve(self) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                scratch = stack.enter_context(ProcessDirectory(scratch_root()))
+                await stack.enter_async_context(self._pool)
+                await stack.enter_async_context(awake_while(lambda: self._pool.running_count > 0))
+            except Exception as reason:
+                self._opened.set_exception(reason)
+                return
+            self._opened.set_result((asyncio.get_running_loop(), scratch))
+            while not self._stopping.is_set():
+                await asyncio.to_thread(self._store.evict, USER_BYTES_MAX)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._stopping.wait(), EVICT_EVERY_S)
+
+
+class PoolStream(Stream):
+    """One step of a pool, with a batch for each item. Create it on the pool's loop."""
+
+    def __init__(self, pool: WorkerPool, step: int, program: object) -> None:
+        super().__init__(pool.size)
+        self._pool, self._step, self._loop = pool, step, asyncio.get_running_loop()
+        self._run_numbers: dict[int, int] = {}
+        pool.prepare(step, program)
+
+    def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
+        """Further output of the running runs, by number. Call it from another thread than the pool's."""
+        reading = self._read_running(query)
+        try:
+            return asyncio.run_coroutine_threadsafe(reading, self._loop).result()
+        except (RuntimeError, CancelledError):  # the loop has ended
+            reading.close()
+            return {}
+
+    async def _read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
+        chunks = {
+            number: self._pool.read_output([self._step], item, query.cursors.get(number, OutputCursor()))
+            for item, number in self._run_numbers.items()
+            if query.only in (None, number)
+        }
+        return {number: chunk for number, chunk in chunks.items() if chunk}
+
+    def _wake(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has ended
+            self._loop.call_soon_threadsafe(self._send)
+
+    def _send(self) -> None:
+        if self._over is not None:
+            return
+        if self._cancelled:
+            self._pool.cancel(self._step)
+            self._ended(StreamEndedError("the stream was cancelled"))
+            return
+        entries = self._take(2 * self.slots - len(self._flying))  # one runs and one is prefetched
+        for item, entry in enumerate(entries, self._launch(entries)):
+            if entry.label:
+                self._run_numbers[item] = entry.label.number
+            self._pool.submit(TaskBatch(self._step, batch_id=item, items=[entry.item], numbers=[item]), self._receive)
+        if self._all_sent() and not self._flying:
+            self._ended(None)
+
+    def _receive(self, results: BatchResults) -> None:
+        outcomes: dict[int, Any] = dict(zip(results.numbers, results.values, strict=True))
+        for item, failure in results.failures.items():
+            outcomes[item] = TaskFault(failure.kind, exception_message(failure.type, failure.message))
+        for item in outcomes:
+            self._run_numbers.pop(item, None)
+        self._came(outcomes.items())
+        self._want()
