@@ -14,10 +14,11 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from functools import partial
 from pathlib import Path
 
-from benchmarks.ratio import Verdict, at_least, at_most, main, measure, report, row_of
+from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
 from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
 from tests.released.releases import FOLDER, Release, environment
@@ -97,21 +98,23 @@ def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
         program = shell.folder.parent / "work.sh"
         program.write_text(f'{SLEEP}\ncp "$1" "$2"\nwait\n')
         shutil.copy(program, shell.folder)
-        hosts = ",".join(["1/:", *(f"1/{each.host.address}" for each in made[1:])])
-        ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
 
-        def run(start: str) -> None:
+        def run(start: str) -> list[float]:
             for number in range(RUNS):  # new contents, so that no cache helps
                 (shell.folder / f"{number}.in").write_bytes(os.urandom(FILE_BYTES))
                 (shell.folder / f"{number}.out").unlink(missing_ok=True)
+            began = time.perf_counter()
             shell(start + " {} {.}.out ::: *.in")
-            assert sum(each.stat().st_size for each in shell.folder.glob("*.out")) == RUNS * FILE_BYTES
+            seconds = time.perf_counter() - began
+            assert all(file.read_bytes() == file.with_suffix(".out").read_bytes() for file in shell.folder.glob("*.in"))
+            return [seconds]
 
-        contestants = {
-            "meshwit": partial(run, "each sh work.sh"),
-            "parallel": partial(run, f"parallel {ssh} sh {program}"),
-        }
-        rows = measure(contestants, rounds=options.rounds, work=RUNS, unit="runs/s")
+        contestants = {"meshwit": partial(run, "each sh work.sh")}
+        if shutil.which("sshd") and shutil.which("rsync"):
+            hosts = ",".join(["1/:", *(f"1/{device.host.address}" for device in made[1:])])
+            ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
+            contestants["parallel"] = partial(run, f"parallel {ssh} sh {program}")
+        rows = measure_latencies(contestants, rounds=options.rounds)
     report(f"{RUNS} runs on hosts of speeds {SPEEDS}", rows)
     of_ideal = row_of(rows, "meshwit")["median_s"] / (RUNS * RUN_S / len(SPEEDS))
     assert of_ideal >= 1, "the speeds were not emulated"

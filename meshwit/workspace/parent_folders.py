@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from itertools import starmap
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -66,7 +67,6 @@ class ParentFolders:
         self.folder, self.is_approximate = root, False
         self._recording, self._missing = recording, root.with_name("missing") / "entry"
         self._parents: dict[Path, tuple[bytes, set[bytes]]] = {}
-        self._stamps: dict[Path, tuple[int, ...]] = {}
         self._names: dict[Path, bytes] = {}
         for name, _ in lineage:
             self.folder = below(self.folder, name)
@@ -81,7 +81,10 @@ class ParentFolders:
             self._parents[parent] = prefix, set(os.listdir(os.fsencode(parent)))
             self._names[parent] = prefix[:-1]
             os.utime(parent, ns=(OLD_ACCESS_NS, OLD_ACCESS_NS))  # so that even a coarse clock shows a change
-        self._stamps = {path: self._stamp(path) for path in self._names}
+        self._watched = [  # each run checks all of them, so they are prepared
+            (os.fsencode(path), recording.folders if path in self._parents else recording.links) for path in self._names
+        ]
+        self._stamps = list(starmap(_stamp, self._watched))
 
     def _add(self, path: Path, name: bytes, original: Path | None) -> None:
         is_folder = original is not None and os.path.isdir(original)
@@ -98,7 +101,8 @@ class ParentFolders:
 
     def find_use(self) -> bytes:
         """A path above the folder that has been changed, listed or missed; empty if there is none."""
-        used = [path for path, stamp in self._stamps.items() if self._stamp(path) != stamp]
+        stamps = zip(self._names, self._stamps, starmap(_stamp, self._watched), strict=True)
+        used = [path for path, before, now in stamps if before != now]
         for parent in filter(self._parents.__contains__, used):
             prefix, names = self._parents[parent]
             with contextlib.suppress(OSError):
@@ -106,10 +110,10 @@ class ParentFolders:
                     return prefix + min(changed)
         return max((self._names[path] for path in used), key=len, default=b"")
 
-    def _stamp(self, path: Path) -> tuple[int, ...]:
-        try:
-            status = path.lstat()
-        except OSError:
-            return ()
-        is_recorded = self._recording.folders if path in self._parents else self._recording.links
-        return status.st_mtime_ns, status.st_atime_ns * is_recorded
+
+def _stamp(path: bytes, is_recorded: bool) -> tuple[int, ...]:
+    try:
+        status = os.lstat(path)
+    except OSError:
+        return ()
+    return status.st_mtime_ns, status.st_atime_ns * is_recorded

@@ -191,3 +191,14 @@ def test_killed_peers_lose_and_repeat_nothing(tmp_path):
 def test_runs_that_use_meshwit_do_not_wait_for_their_own_slots(elsewhere):
     (elsewhere.folder / "p.py").write_text("import meshwit\nprint(*meshwit.map(abs, [-1]))")
     assert elsewhere("meshwit each --cores 2 python p.py ::: a b").stdout == "1\n1\n"
+
+
+def test_a_job_without_a_peer_or_requirements_loads_no_leader(alone):
+    line = "python -X importtime -m meshwit each {} 'echo $OMP_NUM_THREADS' ::: a"
+    plain, required = (
+        alone("unset ${!OMP_@} ${!OPENBLAS_@} ${!MKL_@}; " + line.format(options))
+        for options in ("", "--requires home")
+    )
+    assert plain.stdout == required.stdout == "1 a\n"
+    assert "meshwit.peer.leader" in required.stderr
+    assert "meshwit.peer.leader" not in plain.stderr
