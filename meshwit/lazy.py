@@ -7,7 +7,7 @@ import importlib.util
 import re
 from collections.abc import Callable
 from types import ModuleType
-from typing import Any, Final, TypeVar, cast
+from typing import Any, AnyStr, Final, TypeVar, cast
 
 from meshwit.extras import install_command
 
@@ -64,7 +64,7 @@ def lazy_object(make: Callable[[], T]) -> T:
     return cast("T", _LazyObject(make))
 
 
-def lazy_pattern(pattern: str, flags: int = 0) -> re.Pattern[str]:
+def lazy_pattern(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
     """A regular expression that few jobs need. Use its methods: the functions of `re` do not take it."""
     return lazy_object(lambda: re.compile(pattern, flags))
 

@@ -17,7 +17,6 @@ from click.shell_completion import CompletionItem
 
 from meshwit.cli.output.terminal import colorize
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.lang.gc_pause import startup_imports
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -203,9 +202,7 @@ def main() -> None:
         if asked := os.environ.get("_MESHWIT_COMPLETE"):
             _complete(asked)
         if sys.argv[1:2] == ["each"]:
-            importlib.import_module("meshwit.cli.early_worker").start_if_alone(sys.argv[2:])
-            with startup_imports():
-                importlib.import_module("meshwit.cli.commands.each")
+            importlib.import_module("meshwit.cli.early_worker").preload_each(sys.argv[2:])
         meshwit(args=list(map(SYSTEM.expand_home, sys.argv[1:])), prog_name="meshwit", windows_expand_args=False)
     except CommandError as error:
         report(error)

@@ -10,6 +10,7 @@ import signal
 import psutil
 import pytest
 
+from meshwit.bench.cores import usable_cores
 from meshwit.client.each.study_inputs import table_source
 from meshwit.programs.studies import grid_values
 from tests.mesh.devices import ROOT, wait_for
@@ -202,3 +203,9 @@ def test_a_job_without_a_peer_or_requirements_loads_no_leader(alone):
     assert plain.stdout == required.stdout == "1 a\n"
     assert "meshwit.peer.leader" in required.stderr
     assert "meshwit.peer.leader" not in plain.stderr
+
+
+@pytest.mark.skipif(usable_cores() < 2, reason="needs two slots")
+def test_without_a_peer_the_first_runs_work_side_by_side(alone):
+    command = "touch {}; until [ -e 1 -a -e 2 ]; do sleep 0.05; done"
+    alone(f"each --in-place --timeout 60 '{command}' ::: 1 2 3 4")

@@ -39,6 +39,8 @@ def fill(array): array[:] = 7
 with meshwit.Executor(requires=f'peer == "{worker}"') as executor:
     assert executor.submit(place).result() == (worker_code, logging.DEBUG)
     assert executor.submit(boxed, 4).result().value == 8
+    large = executor.submit(lambda array: numpy.add(array, 1, out=array), numpy.ones(500_000)).result()
+    assert (large == 2).all() and large.flags.writeable
     assert any("call_all" in each for each in executor.map(caller_name, range(5000))), "no call was grouped"
     if worker == device:
         assert any("_answer" in executor.submit(caller_name).result() for _ in range(5000)), "no call was direct"

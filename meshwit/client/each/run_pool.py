@@ -12,7 +12,7 @@ import threading
 from collections.abc import Mapping
 from concurrent.futures import CancelledError, Future
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
@@ -26,6 +26,10 @@ from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.protocol.items import RunningQuery
 from meshwit.peer.system.wakefulness import awake_while
+
+PREFETCH_S_MAX: Final = 0.02
+"""After a shorter run, each process gets its next one ahead. If higher, runs start visibly out of order; if lower,
+processes idle between short runs."""
 
 
 class RunPool:
@@ -83,6 +87,7 @@ class PoolStream(Stream):
         super().__init__(pool.size)
         self._pool, self._step, self._loop = pool, step, asyncio.get_running_loop()
         self._run_numbers: dict[int, int] = {}
+        self._per_slot = 1
         pool.prepare(step, program)
 
     def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
@@ -113,7 +118,7 @@ class PoolStream(Stream):
             self._pool.cancel(self._step)
             self._ended(StreamEndedError("the stream was cancelled"))
             return
-        entries = self._take(2 * self.slots - len(self._flying))  # one runs and one is prefetched
+        entries = self._take(self._per_slot * self.slots - len(self._flying))
         for item, entry in enumerate(entries, self._launch(entries)):
             if entry.label:
                 self._run_numbers[item] = entry.label.number
@@ -127,5 +132,6 @@ class PoolStream(Stream):
             outcomes[item] = TaskFault(failure.kind, exception_message(failure.type, failure.message))
         for item in outcomes:
             self._run_numbers.pop(item, None)
+        self._per_slot = 2 if sum(results.seconds) < PREFETCH_S_MAX else 1
         self._came(outcomes.items())
         self._want()
