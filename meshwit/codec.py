@@ -22,7 +22,7 @@ import re
 import struct
 import sys
 import uuid
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain, repeat
@@ -31,6 +31,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.msgpack import Ext
+
+from meshwit.model.lazy_values import LazyValue
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 if TYPE_CHECKING:
@@ -58,6 +60,10 @@ _ENCODED: Final = 12
 _COLUMNS: Final = 13
 """A `ColumnTable`. Peers of version 0.1.0 do not know it."""
 _EXTENSION_MARKS: Final = b"\xc7\xc8\xc9\xd4\xd5\xd6\xd7\xd8"
+_EXTENSION_STARTS: Final = {0xC7: 3, 0xC8: 4, 0xC9: 6}
+"""The offset of an extension's data, which follows its code, by the first byte."""
+_LIST_MARKS: Final = bytes((*range(0x90, 0xA0), 0xDC, 0xDD))
+_MAP_MARKS: Final = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
 _CELL_TYPES: Final = ("H", "I", "q", "d")
 _BLOCK_ROWS: Final = 512
 """Rows that are built together; they fit into the processor's cache."""
@@ -90,10 +96,25 @@ class EncodedValue(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class UnreadValue:
     """An already encoded value that a process forwards without reading; it decodes as the original. A value may
-    contain only one, or a few bytes could expand without bound. Its header may be chunked."""
+    contain only one, or a few bytes could expand without bound. Its header may be chunked.
+
+    With `streamed`, the value is a list, and a list at that position in it decodes as an `ItemStream`.
+    """
 
     header: Buffer | list[Buffer]
     buffers: Sequence[Buffer] = ()
+    streamed: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ItemStream:
+    """A list whose items are decoded one at a time, on each iteration."""
+
+    items: list[msgspec.Raw]
+    decode: Callable[[Any], Any]
+
+    def __iter__(self) -> Iterator[Any]:
+        return (_checked(self.decode, item) for item in self.items)
 
 
 def select_unread(header: Buffer, buffers: Sequence[Buffer], count: int, positions: Iterable[int]) -> UnreadValue:
@@ -102,7 +123,7 @@ def select_unread(header: Buffer, buffers: Sequence[Buffer], count: int, positio
         are_tuples = (data := memoryview(header))[0] in _EXTENSION_MARKS
         if are_tuples:
             data = memoryview(msgspec.msgpack.decode(header, type=Ext).data)
-        length = int.from_bytes(data[1 : 3 if data[0] == 0xDC else 5]) if data[0] >= 0xDC else data[0] - 0x90
+        length, _ = _list_header(data)
         if length != count:  # checked first, since each byte of a longer list would become an object
             raise TypeError(f"it has {length} items")
         items = msgspec.msgpack.decode(data, type=list[msgspec.Raw])
@@ -110,6 +131,29 @@ def select_unread(header: Buffer, buffers: Sequence[Buffer], count: int, positio
     except (msgspec.MsgspecError, RecursionError, IndexError, TypeError) as error:
         raise CodecError(f"not an encoded list of these items: {error}") from None
     return UnreadValue(_ENCODER.encode(_extension(_TUPLES, chosen) if are_tuples else chosen), buffers)
+
+
+def _list_header(data: memoryview) -> tuple[int, int]:
+    """The length of an encoded list, and the offset of its first item. Raises IndexError."""
+    start = 1 if data[0] < 0xDC else 3 if data[0] == 0xDC else 5
+    return (data[0] - 0x90 if start == 1 else int.from_bytes(data[1:start])), start
+
+
+@dataclass(slots=True)
+class EncodedItem:
+    """A collection that refers to no buffer or blob, still encoded. Encoding it copies its bytes.
+
+    Attributes:
+        items_max: a bound on its items at all depths; for a list of tuples, an estimate from the first.
+    """
+
+    data: msgspec.Raw
+    codec: Codec
+    items_max: int
+
+    def decode(self) -> Any:
+        """The value. Raises CodecError."""
+        return self.codec.decode(memoryview(self.data), bounded=True)
 
 
 class ColumnValues(NamedTuple):
@@ -231,14 +275,38 @@ class Codec:
         Raises:
             CodecError: the bytes are not what `encode` returns, whatever is wrong with them.
         """
+        decoding = _BoundedDecoding(self, list(buffers), 0, []) if bounded else _Decoding(self, buffers, 0, [1])
+        return _checked(decoding.value, header)
+
+    def decode_lone_table(self, header: Buffer, buffers: Sequence[Buffer]) -> ColumnTable | None:
+        """Decode a list of one `ColumnTable` without building rows; None for any other value. Raises CodecError."""
         try:
-            if bounded:
-                return _BoundedDecoding(self, list(buffers), 0, []).value(header)
-            return _Decoding(self, buffers, 0, [1]).value(header)
-        except CodecError:
-            raise
-        except Exception as error:
-            raise CodecError(f"not an encoded value: {type(error).__name__}: {error}") from error
+            (only,) = msgspec.msgpack.decode(header, type=tuple[Ext])
+        except msgspec.MsgspecError:
+            return None
+        return _checked(_Decoding(self, buffers, 0, []).table, only.data) if only.code == _COLUMNS else None
+
+    def split(self, header: Buffer, count: int) -> list[Any] | None:
+        """Decode a list that has no buffers, but leave the collections in it as `EncodedItem`s.
+
+        Returns None for any other value, or if the list has not `count` items. Raises CodecError.
+        """
+        data = memoryview(header)
+        if not data or data[0] not in _LIST_MARKS or _list_header(data)[0] != count:
+            return None
+        return [_checked(self._item, raw) for raw in _checked(_RAW_ITEMS.decode, data)]
+
+    def _item(self, raw: msgspec.Raw) -> Any:
+        data = memoryview(raw)
+        start = _EXTENSION_STARTS.get(data[0], 0)
+        code = data[start - 1] if start else 0
+        if code == _TUPLES:
+            length, first = _list_header(data[start:])
+            width, _ = _list_header(data[start + first :])
+            return EncodedItem(raw, self, min(len(data), max(length * (1 + width), len(data) // 8)))
+        if code == _TUPLE or data[0] in _LIST_MARKS or data[0] in _MAP_MARKS:
+            return EncodedItem(raw, self, len(data))
+        return self.decode(data)
 
     def decode_around(self, header: Buffer, buffers: Sequence[Buffer], name: str) -> dict[str, Any]:
         """Decode a dict, leaving the named value (perhaps a million-row table) encoded for forwarding. Raises
@@ -270,6 +338,16 @@ class Codec:
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
+_RAW_ITEMS: Final = msgspec.msgpack.Decoder(list[msgspec.Raw])
+
+
+def _checked(decode: Callable[[Any], Any], data: object) -> Any:
+    try:
+        return decode(data)
+    except CodecError:
+        raise
+    except Exception as error:
+        raise CodecError(f"not an encoded value: {type(error).__name__}: {error}") from error
 
 
 def _type_name(python_type: type) -> str:
@@ -317,13 +395,18 @@ class _Encoding:
             return Ext(code, write(value))
         if kind is bytes or kind is bytearray or kind is memoryview:
             return self._bytes(value)
+        if kind is EncodedItem:
+            return value.data
+        if isinstance(value, LazyValue):
+            return self.tree(value.encodable(), depth)
         if kind is ColumnTable:
             return _extension(_COLUMNS, {name: [*map(self._cells, each)] for name, each in value.columns.items()})
         if kind is UnreadValue:
             pieces = value.header if isinstance(value.header, list) else [value.header]
             places = [self._aside(memoryview(piece)) for piece in pieces]
             self.buffers += map(memoryview, value.buffers)
-            return Ext(_ENCODED, _ENCODER.encode([places[-1], len(value.buffers), len(places)]))
+            streamed = [] if value.streamed is None else [value.streamed]
+            return _extension(_ENCODED, [places[-1], len(value.buffers), len(places), *streamed])
         numpy = sys.modules.get("numpy")
         if numpy is not None:
             if kind is numpy.ndarray or kind is numpy.memmap:
@@ -489,9 +572,12 @@ class _Decoding:
             case 12:  # _ENCODED
                 return self._encoded(*self._inner(data, tuple[int, ...]))
             case 13:  # _COLUMNS
-                columns = self._inner(data, dict[str, list[tuple[str, bytes | int] | None]]).items()
-                return ColumnTable({name: ColumnValues(*map(self._cells, each)) for name, each in columns}).rows()
+                return self.table(data).rows()
         raise CodecError(f"unknown extension {code}")
+
+    def table(self, data: memoryview) -> ColumnTable:
+        columns = self._inner(data, dict[str, list[tuple[str, bytes | int] | None]]).items()
+        return ColumnTable({name: ColumnValues(*map(self._cells, parts)) for name, parts in columns})
 
     def _cells(self, part: tuple[str, bytes | int] | None) -> Any:
         if part is None:
@@ -513,13 +599,21 @@ class _Decoding:
             raise CodecError(f"nested deeper than {DEPTH_MAX}")
         return type(self)(self.codec, self.buffers, self.depth + 1, self.left)
 
-    def _encoded(self, place: int, count: int, pieces: int = 1) -> Any:
+    def _encoded(self, place: int, count: int, pieces: int = 1, streamed: int | None = None) -> Any:
         if not self.left or count < 0:
             raise CodecError("a value holds more than one that was encoded before")
         self.left.clear()
         inner = self.buffers[place + 1 : place + 1 + count]
         header = self._buffer(place) if pieces == 1 else b"".join(self.buffers[place + 1 - pieces : place + 1])
-        return _Decoding(self.codec, inner, self.depth + 1, self.left).value(header)
+        decode: Callable[[Any], Any] = _Decoding(self.codec, inner, self.depth + 1, self.left).value
+        if streamed is None or header[0] not in _LIST_MARKS:
+            return decode(header)
+        return [
+            ItemStream(_RAW_ITEMS.decode(raw), decode)
+            if at == streamed and memoryview(raw)[0] in _LIST_MARKS
+            else decode(raw)
+            for at, raw in enumerate(_RAW_ITEMS.decode(header))
+        ]
 
     def _buffer(self, index: int) -> Buffer:
         if not 0 <= index < len(self.buffers):

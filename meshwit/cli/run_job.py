@@ -187,7 +187,9 @@ def _start(stack: ExitStack, request: JobRequest, options: RunOptions, watching:
         stack.enter_context(session)
     except OSError as reason:
         raise CommandError(f"cannot work on this device: {reason}", code=ExitCode.FAILED) from None
-    return session.start(program, job.name, params=request.params, on_event=watching, options=options.queue)
+    return session.start(
+        program, job.name, params=request.params, on_event=watching, options=options.queue, brief=not options.as_json
+    )
 
 
 def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str]:

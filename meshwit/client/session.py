@@ -21,6 +21,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from meshwit.bench.resources import (
     NamedResources,
@@ -36,6 +37,7 @@ from meshwit.lang.program import Program
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.lazy_values import LazyValue, abbreviate, materialize
 from meshwit.model.parameters import ParameterError, bind_parameters, named_job
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
@@ -201,6 +203,7 @@ class Session:
         *,
         roots: tuple[Path, ...] | None = None,
         options: JobOptions = NO_OPTIONS,
+        brief: bool = False,
     ) -> JobHandle:
         """Start a job.
 
@@ -212,6 +215,7 @@ class Session:
             on_event: called from another thread with every event; must not block.
             roots: folders for this job, in place of those of the session.
             options: its requirements, resources, timeout and retries.
+            brief: the outcome is only displayed, so long variables may have NULL for their later items.
 
         Raises:
             ParameterError: a parameter is missing, unknown or wrong, or there is no such job.
@@ -236,7 +240,7 @@ class Session:
             self._open_jobs += 1
             try:
                 await running.ended.wait()
-                made._ended(peer.leader_service.outcome(running))
+                made._ended(_without_lazy_values(peer.leader_service.outcome(running), brief=brief))
             finally:
                 self._open_jobs -= 1
 
@@ -475,6 +479,12 @@ def _start(
     if not (request.here or in_task() or first_running()):
         warn_working_alone()
     return _shared_session().start(program, job, args, request.params, notes, roots=(Path.cwd(),))
+
+
+def _without_lazy_values(outcome: Outcome, *, brief: bool) -> Outcome:
+    convert = abbreviate if brief else materialize
+    built = {name: convert(value) for name, value in outcome.variables.items() if isinstance(value, LazyValue)}
+    return replace(outcome, variables=outcome.variables | built)
 
 
 def _wait(handle: Handle) -> Outcome:

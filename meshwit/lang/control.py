@@ -124,6 +124,8 @@ class ApplyEach(msgspec.Struct, frozen=True):
 
     arrow: Arrow
     items: Sequence[Any]
+    takes_cells: bool = False
+    """For a table in columns, it may be resumed with `ColumnCells` instead."""
 
 
 class Spread(msgspec.Struct, frozen=True):

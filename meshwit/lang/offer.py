@@ -153,6 +153,9 @@ class Activity(msgspec.Struct, frozen=True):
     gpus: int = 0
     gpu_memory_bytes: int = 0
     resources: tuple[tuple[str, int], ...] = ()
+    streams: str = ""
+    takes_lazy: bool = False
+    """The source of a control activity may be a `LazyValue`."""
 
     @property
     def takes_sent_files(self) -> bool:

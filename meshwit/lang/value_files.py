@@ -40,7 +40,7 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any], items_
         return
     found = nested = False
     for key, part in _parts(value[:items_max] if type(value) is list and len(value) > items_max else value):
-        if type(part) not in _PLAIN:
+        if type(part) not in SCALAR_TYPES:
             nested = True
             for place in _places(part, (*at, key), empty, items_max):
                 found = True
@@ -49,13 +49,13 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any], items_
         empty[id(value)] = value  # the reference keeps its id from being reused
 
 
-_PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Decimal))
+SCALAR_TYPES = frozenset((int, float, str, bool, type(None), datetime, timedelta, Decimal))
 """Scalar types, so rows of a million numbers are skipped quickly."""
 
 
 def are_plain(values: Iterable[Any]) -> bool:
     """True if their types show that none of the values is or holds a file."""
-    return set(map(type, values)) <= _PLAIN
+    return set(map(type, values)) <= SCALAR_TYPES
 
 
 def _is_plain_table(values: Sequence[Any]) -> bool:
@@ -67,13 +67,13 @@ def _is_plain_table(values: Sequence[Any]) -> bool:
     if kinds - {type(None)} in ({tuple}, {dict}):
         rows = filter(None, values)
         return are_plain(chain.from_iterable(map(dict.values, rows) if dict in kinds else rows))
-    return kinds <= _PLAIN
+    return kinds <= SCALAR_TYPES
 
 
 def sample_rows(value: Any) -> list[dict[str, Any]]:
     """Evenly spaced items of a list if they all are maps of scalars; otherwise empty."""
     rows = value[:: len(value) // _SAMPLED_ROWS + 1] if type(value) is list else []
-    return rows if all(type(row) is dict and _PLAIN.issuperset(map(type, row.values())) for row in rows) else []
+    return rows if all(type(row) is dict and SCALAR_TYPES.issuperset(map(type, row.values())) for row in rows) else []
 
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:

@@ -9,6 +9,7 @@ import msgspec
 
 from meshwit.lang.limits import JobLimits
 from meshwit.lang.value_files import sample_rows
+from meshwit.model.lazy_values import LazyValue
 
 SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
 PLAIN_TYPES: Final = SMALL_TYPES | {str}
@@ -59,11 +60,11 @@ def own_items(value: Any) -> int:
     kind = type(value)
     if kind is str:
         return len(value) // CHARACTERS_PER_ITEM
-    return len(value) if kind is list or kind is tuple or kind is dict else 0
+    return len(value) if kind is list or kind is tuple or kind is dict or isinstance(value, LazyValue) else 0
 
 
 def size_of(values: Any, *, sampled: bool = False) -> ValueSize:
-    """The size of all values with what they contain, each counted once.
+    """The size of all values with what they contain, each counted once. Builds lazy values.
 
     With `sampled`, a long table is estimated from some of its rows; use it for new values, which share no rows.
     """
@@ -73,6 +74,8 @@ def size_of(values: Any, *, sampled: bool = False) -> ValueSize:
     while pending:
         for each in pending.pop():
             size = own_items(each)
+            if size and isinstance(each, LazyValue):
+                each = each.value
             value, length = (each, 0) if size or type(each) in PLAIN_TYPES else _owner_of(each)
             if not (size or length) or id(value) in seen:
                 continue
@@ -133,6 +136,8 @@ def extent(value: Any, enough: int) -> tuple[int, int]:
             if kind is list or kind is tuple or kind is dict:
                 items += len(each)
                 pending.append(each.values() if kind is dict else each)
+            elif isinstance(each, LazyValue):
+                items += enough
             elif kind not in SMALL_TYPES:
                 size += len(each) if kind is str else own_bytes(each)
     return items, size

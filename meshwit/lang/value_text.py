@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from meshwit.blob import Blob
+from meshwit.model.lazy_values import LazyValue
 
 TEXT_CHARS_MAX = 4 * 1024 * 1024
 NESTING_MAX = 100
@@ -68,6 +69,8 @@ def text_of(value: object, other: TextOf = _own_text) -> str:
 
 def short_text(value: object, chars_max: int = 200) -> str:
     """The beginning of a value's text, for messages; never raises."""
+    if isinstance(value, LazyValue):
+        value = value.preview(chars_max)
     if isinstance(value, (list, tuple, dict)):
         shown = ""
         for piece in _pieces(value, _label, chars_max):

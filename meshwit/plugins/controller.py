@@ -61,6 +61,7 @@ def activity(
     effect: bool = False,
     writes: str = "",
     reads: str = "",
+    streams: str = "",
     computes: bool = False,
     deferrable: bool = False,
     runs_program: bool = False,
@@ -96,6 +97,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
             writes: the parameter that names the file it replaces, so that parallel items cannot write the same one;
             reads: the parameter that names the only file that a `local` activity opens; a Grid step can then run it
                 on any device, where `Context.inside_roots` returns a copy of that file;
+            streams: a collection parameter that it only iterates over; its items may then be decoded one at a time;
             computes: it does enough work on that file to be worth sending, even with no other activity in the task;
             deferrable: it only `writes` its arguments and returns the path, so the leader can do that for a task;
             runs_program: reserved for the Program controller;
@@ -240,8 +242,9 @@ def read_controller(
         names = {each.name for each in form.parameters}
         if {"local", "effect"} <= properties.keys() and names & {"path", "target"} == {"path"}:
             properties.setdefault("writes", note.properties.get("writes", "path"))  # as before `writes` existed
-        if properties.get("writes") and properties["writes"] not in names:
-            raise TypeError(f"{method.__qualname__}: `writes` must name one of its parameters")
+        for option in ("writes", "streams"):
+            if properties.get(option) and properties[option] not in names:
+                raise TypeError(f"{method.__qualname__}: `{option}` must name one of its parameters")
         if earlier is None:
             doc = inspect.getdoc(method) or ""
             made = Activity(

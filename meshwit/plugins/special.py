@@ -6,6 +6,7 @@ from meshwit.lang import control
 from meshwit.lang.control import Control, Signal
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Clause
+from meshwit.model.lazy_values import LazyValue
 from meshwit.plugins.annotations import Arrow, Body, Bool, Condition, DeclaresString, Each, Int, Object, String
 from meshwit.plugins.controller import Controller, clause, composite
 
@@ -68,14 +69,14 @@ class Special(Controller):
             if (yield control.Run(body)) is Signal.BREAK:
                 break
 
-    @composite(loop=True)
+    @composite(loop=True, takes_lazy=True)
     def ForEach(self, each: Each, body: Body) -> Control:
         """Runs its block for every item, in order."""
-        for item in each:
+        for item in each.lazy_items() if isinstance(each, LazyValue) else each:
             if (yield control.Run(body, item)) is Signal.BREAK:
                 break
 
-    @composite(name="ForEach")
+    @composite(name="ForEach", takes_lazy=True)
     def transform(self, each: Each, arrow: Arrow) -> Control:
         """Applies a call to every item at the leader, in order. Returns the collection of results."""
         return (yield control.ApplyEach(arrow, each))
@@ -171,7 +172,7 @@ class Parallel(Controller):
 class Transform(Controller):
     """Calls applied to collections at the leader."""
 
-    @composite()
+    @composite(takes_lazy=True)
     def ForEach(self, each: Each, arrow: Arrow) -> Control:
         """Applies a call to every item at the leader, in order. Returns the collection of results."""
         return (yield control.ApplyEach(arrow, each))

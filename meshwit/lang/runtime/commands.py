@@ -67,6 +67,8 @@ class StepCommand(msgspec.Struct, frozen=True):
     paths: StepPaths | None = None
     """Set if the task uses files that can be sent with its items."""
     grouping: Grouping | None = None
+    encoded_items_max: int = 0
+    """Results may be `EncodedItem`s, with this many items in all."""
 
 
 class SleepCommand(msgspec.Struct, frozen=True):

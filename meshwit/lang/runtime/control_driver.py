@@ -15,6 +15,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.lang import program as ir
+from meshwit.lang.columns.column_arrows import ColumnArrow, CompileApart
+from meshwit.lang.columns.column_rows import ColumnRows
 from meshwit.lang.control import (
     Apply,
     ApplyEach,
@@ -43,12 +45,14 @@ from meshwit.lang.runtime.commands import (
     failed_at,
 )
 from meshwit.lang.runtime.expression_compiler import Code, fail_with
+from meshwit.lang.runtime.forwarded_results import as_script_value
 from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.sums import Total, sum_in_groups
 from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
+from meshwit.model.lazy_values import LazyValue
 
 _BATCH_ITEMS: Final = 4096
 
@@ -65,7 +69,7 @@ class ControlParts(NamedTuple):
     """The compiled parts of a control activity.
 
     `captured` are the variables that `task` needs. `owned` are the variables that only one branch touches, each as
-    (branch, hops, slot).
+    (branch, hops, slot). `is_forwarded` returns whether its results only feed other activities.
     """
 
     lazies: list[Code]
@@ -75,6 +79,8 @@ class ControlParts(NamedTuple):
     captured: list[Code]
     owned: list[tuple[int, int, int]]
     offer: Offer
+    compile_apart: CompileApart
+    is_forwarded: Callable[[], bool]
 
 
 class ControlDriver:
@@ -100,6 +106,8 @@ class ControlDriver:
         self.captured = parts.captured
         self.owned = parts.owned
         self.offer = parts.offer
+        self.compile_apart = parts.compile_apart
+        self.is_forwarded = parts.is_forwarded
 
     def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
         """Drive a transform, collecting its arrow's results."""
@@ -124,11 +132,17 @@ class ControlDriver:
                 raise fail_with(reason, span, node.activity.name) from reason
             answer = failed = None
             if type(operation) is ApplyEach:
+                items: Any = operation.items
+                if isinstance(items, ColumnRows) and (cells := (yield from self._apply_to_columns(items, frame))):
+                    answer = cells if operation.takes_cells else cells.to_list()
+                    count += len(items)
+                    continue
+                items = items.lazy_items() if isinstance(items, LazyValue) else items
                 answer = []
                 if results is not None:
                     results.append(answer)
                 try:
-                    yield from self._apply_each(operation.items, frame, count, answer)
+                    yield from self._apply_each(items, frame, count, answer)
                 except Failed as reason:
                     failed = reason
                 count += len(answer) + (failed is not None)
@@ -209,6 +223,21 @@ class ControlDriver:
         inner = frame.below(self.node.arrow.space_size, path, alone, operation.item)
         return (yield from self.arrow.run(inner)) if self.arrow.waits else self.arrow.run(inner)
 
+    def _apply_to_columns(self, rows: ColumnRows, frame: Frame) -> Waiting:
+        """The arrow's values as `ColumnCells`, for the same steps as by row; None if the rows are needed."""
+        part, meter = self.node.arrow, self.meter
+        assert part is not None
+        if not 0 < len(rows) <= meter.steps_max - meter.steps:
+            return None
+        inner = frame.below(part.space_size, frame.path, frame.branch)
+        cells = yield from ColumnArrow(self.compile_apart, inner, meter).attempt(part.call, rows)
+        if cells is not None:
+            meter.steps += len(rows) - 1
+            meter.step(self.node.span)
+            if meter.steps >= meter.breath:
+                yield YIELD_TURN
+        return cells
+
     def _apply_each(self, items: Sequence[Any], frame: Frame, count: int, values: list[Any]) -> Waiting:
         """Append the arrow's value for each item. Steps and paths are those of single operations after `count`."""
         arrow, part, meter, span = self.arrow, self.node.arrow, self.meter, self.node.span
@@ -243,6 +272,9 @@ class ControlDriver:
         try:
             if step is not None and operation.summed:
                 result = yield from sum_in_groups(step)
+            elif step is not None and self._may_stay_encoded(step):
+                room = self.meter.limits.items_held
+                result = as_script_value((yield msgspec.structs.replace(step, encoded_items_max=room)))
             else:
                 result = (yield step) if step else (yield from self._fork_items(items, operation, frame, path))
                 result = Total(result).value() if operation.summed else result
@@ -251,9 +283,11 @@ class ControlDriver:
             raise called_in(reason, self.line_of(node.span)) if inside_job else reason from None
         except ValueError as reason:
             raise fail_with(reason, node.span, node.activity.name) from reason
-        if step is not None:
-            self.meter.made(result, node.span, parts=True)
-        return result
+        return result if step is None else self.meter.receive(result, node.span)
+
+    def _may_stay_encoded(self, step: StepCommand) -> bool:
+        has_parts = step.task.type.endswith(("Object", "Array", "Tuple", "Map", "Collection"))
+        return has_parts and not (step.paths and step.paths.write_call) and self.is_forwarded()
 
     def _step(self, items: list[Any], options: Any, frame: Frame, path: Path) -> StepCommand | None:
         """The command that runs the items on workers; None if they must run here."""

@@ -17,7 +17,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.control import Failed
 from meshwit.lang.equality import same
 from meshwit.lang.map_names import changes_by_name, changing
-from meshwit.lang.offer import Offer
+from meshwit.lang.offer import Offer, reads_table
 from meshwit.lang.runtime.commands import failed_at
 from meshwit.lang.runtime.frames import YIELD_TURN, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
@@ -26,6 +26,7 @@ from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
 from meshwit.lang.value_sizes import PLAIN_TYPES, SMALL_TYPES
 from meshwit.lang.value_text import text_of
+from meshwit.model.lazy_values import LazyValue, materialize
 
 Plain = Callable[[Frame], Any]
 PART_ITEMS = 640_000
@@ -76,6 +77,36 @@ class ExpressionCompiler:
 
     def compile(self, node: ir.Expression, *, is_borrowed: bool = False) -> Code:
         """The code of an expression; `is_borrowed` if only a part of its value is wanted."""
+        code = self.compile_lazy(node, is_borrowed=is_borrowed)
+        if code.is_new or not self._may_be_lazy(node):
+            return code
+        run = code.run
+
+        def run_waiting(frame: Frame) -> Waiting:
+            return materialize((yield from run(frame)))
+
+        def run_plain(frame: Frame) -> Any:
+            value = run(frame)
+            return value.value if isinstance(value, LazyValue) else value
+
+        return Code(run_waiting if code.waits else run_plain, waits=code.waits)
+
+    def _may_be_lazy(self, node: ir.Expression) -> bool:
+        if self.meter is None:  # only a leader has lazy values
+            return False
+        match node:
+            case ir.Convert(operand=source) | ir.MemberOf(target=source):
+                is_source = self._may_be_lazy(source)
+            case ir.Invoke():
+                is_source = reads_table(node.activity)
+            case ir.InvokeControl():
+                return node.arrow is not None
+            case _:
+                is_source = isinstance(node, ir.Load)
+        return is_source and node.type.endswith((OBJECT, "Array", "Tuple", "Collection"))
+
+    def compile_lazy(self, node: ir.Expression, *, is_borrowed: bool = False) -> Code:
+        """As `compile`, for a caller that also takes a `LazyValue`."""
         self.warnings.note_truncation(node)
         match node:
             case ir.Constant(value=value):
@@ -91,7 +122,7 @@ class ExpressionCompiler:
             case ir.Convert():
                 kind = self.offer.types[node.type]
                 convert = self.counted(lambda value: _convert(kind, value), node.type, node.span)
-                return self.combine([node.operand], convert, node.span)
+                return self.combine([self.compile_lazy(node.operand)], convert, node.span)
             case ir.Operate(left=None):
                 apply = node.apply or self._dynamic_sign(node.symbol)
                 signed = self.counted(lambda right: apply(None, right), node.type, node.span)
@@ -259,8 +290,15 @@ class ExpressionCompiler:
     def _member(self, node: ir.MemberOf) -> Code:
         name = node.name
         get = node.get or self._dynamic_member(name)
-        target = self.compile(node.target, is_borrowed=True)
-        general = self.combine([target], lambda value: get(_not_null(value)), node.span)
+        target = self.compile_lazy(node.target, is_borrowed=True)
+
+        def member(value: Any) -> Any:
+            if isinstance(value, LazyValue):
+                known = value.members()
+                return known[name] if name in known else get(value.value)
+            return get(_not_null(value))
+
+        general = self.combine([target], member, node.span)
         if not isinstance(node.target, ir.Load) or node.target.type not in ("Map", OBJECT):
             return general
         variable, otherwise = target.run, general.run
@@ -322,6 +360,10 @@ class ExpressionCompiler:
         """Copy the source of `item in source` to a new list, yielding to other jobs if it is large."""
         if value is None:
             raise failed_at(span, "NULL cannot be iterated over")
+        if isinstance(value, LazyValue):
+            assert self.meter is not None
+            self.meter.weigh(value, span)
+            return value
         kind = self.offer.type_of(value) if type == OBJECT else self.offer.types[type]
         if kind.element is None or kind.name == OBJECT:
             raise failed_at(span, f"{describe(value)} cannot be iterated over")
@@ -445,6 +487,8 @@ def _combined_waiting(
 
 
 def _convert(kind: ScriptType, value: Any) -> Any:
+    if isinstance(value, LazyValue):
+        return value if kind.name in value.types else kind.coerce(value.value)
     return None if value is None else kind.coerce(value)
 
 

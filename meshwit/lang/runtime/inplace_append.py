@@ -18,6 +18,7 @@ from meshwit.lang.map_names import changes_by_name
 from meshwit.lang.runtime.frames import Frame
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
+from meshwit.model.lazy_values import LazyValue
 
 Added = tuple[Callable[[Any, Any], Any], Callable[[Frame], Any]]
 """The function that joins one more part, and the code of that part."""
@@ -49,6 +50,8 @@ def growing_store(
         meter.step(span)
         slots = frame.slots
         value = slots[slot]
+        if isinstance(value, LazyValue):
+            value = slots[slot] = value.value
         limit = _LIMITS.get(type(value), 0)
         more = _joined(parts, frame, type(value)) if limit else None
         if more is None or len(value) + len(more) > limit:

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
+from meshwit.codec import CodecError
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failed, Failure, Signal
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
@@ -173,6 +174,9 @@ class Interpreter:
             except RecursionError:
                 strand.stack.pop()
                 value, error = None, Failed(Failure("the script is nested too deeply to run"))
+            except CodecError as reason:
+                self._end(InterpreterState.FAILED, failure=Failure(f"a worker sent a damaged result: {reason}"))
+                return
             except Exception as bug:  # whatever is wrong here, nobody should wait for the job for ever
                 message = f"bug in meshwit: {type(bug).__name__}: {bug}"
                 self._end(InterpreterState.FAILED, failure=Failure(message, traceback=traceback.format_exc()))

@@ -14,6 +14,7 @@ from meshwit.lang.limits import JobLimits
 from meshwit.lang.runtime.commands import LimitExceeded
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_sizes import ValueSize, own_bytes, own_items, size_of
+from meshwit.model.lazy_values import LazyValue, materialize
 
 FOR_MANY: Final = "for many items use `Grid.ForEach(x in xs) => …`, or `Transform.Sum(x in xs) => …` and the like"
 CHARACTERS_PER_STEP: Final = 8192
@@ -68,7 +69,7 @@ class Meter:
         kind = type(value)
         if kind is str or kind is bytes:
             weight = len(value) // CHARACTERS_PER_STEP
-        elif kind is list or kind is tuple or kind is dict:
+        elif kind is list or kind is tuple or kind is dict or isinstance(value, LazyValue):
             weight = len(value) // ITEMS_PER_STEP
         else:
             return
@@ -80,6 +81,12 @@ class Meter:
     def made(self, value: Any, span: Span, *, parts: bool = False) -> None:
         """Counts a new value against the limit of what a job holds, see `HeldValues.made`, and against the turn."""
         self.breath -= self.held.made(value, self.steps - self.weighed, span, parts=parts) // NEW_ITEMS_PER_STEP
+
+    def receive(self, value: Any, span: Span) -> Any:
+        """Counts and returns the result of a command. Near the limit, a lazy one is built to be counted exactly."""
+        if not (isinstance(value, LazyValue) and self.held.reserve(value.items_max)):
+            self.made(value := materialize(value), span, parts=True)
+        return value
 
 
 class HeldValues:
@@ -111,6 +118,12 @@ class HeldValues:
     def add(self, place: Sequence[Any]) -> None:
         """Counts the values in `place` as held from now on."""
         self._places[id(place)] = place
+
+    def reserve(self, items: int) -> bool:
+        """Counts so many new items if they certainly fit."""
+        fits = self._bound + items <= self._limits.items_held
+        self._bound += items if fits else 0
+        return fits
 
     def made(self, value: Any, statement: int, span: Span, *, parts: bool = False) -> int:
         """Counts a new value, and returns its size; raises Exceeded if the job holds too much. With `parts`, what it

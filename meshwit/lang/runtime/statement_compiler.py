@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
+from functools import cached_property
 from typing import Any, Final
 
 from meshwit.lang import program as ir
@@ -15,11 +16,14 @@ from meshwit.lang.runtime.commands import CallCommand, JobReturn, LimitExceeded,
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler, fail_with
 from meshwit.lang.runtime.file_claims import claim_file, written_path
+from meshwit.lang.runtime.forwarded_results import ForwardedResults, find_forwarded_steps
 from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Waiting, job_frame
 from meshwit.lang.runtime.inplace_append import added_parts, growing_store
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.run_warnings import OnWarning, RunWarnings
+from meshwit.lang.syntax.tree import Span
+from meshwit.model.lazy_values import materialize
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
@@ -171,12 +175,13 @@ class StatementCompiler:
 
     def root(self, node: ir.Expression, stored: int | None = None) -> Code:
         """Code of a whole expression, which waits for its turn before it touches shared variables."""
+        compile = self.expressions.compile if stored is None else self.expressions.compile_lazy
         if not self._shared:
-            return self.expressions.compile(node)
+            return compile(node)
         used = touched(node) | ({stored} if stored is not None else set())
         levels = [level for level, shared in enumerate(self._shared) if used & shared]
         if not levels:
-            return self.expressions.compile(node)
+            return compile(node)
         everything = frozenset().union(*self._shared)
         lifted: list[ir.Expression] = []
         rest = lift(node, everything, lifted)
@@ -228,7 +233,8 @@ class StatementCompiler:
                 return self._joined(self.expressions.combine(node.arguments, in_parts, node.span, activity.name), node)
             made = self.expressions.counted(self.expressions.warnings.call(node, function), node.type, node.span)
             return self.expressions.combine(node.arguments, made, node.span, activity.name)
-        parts = [self.expressions.compile(part) for part in node.arguments]
+        compile = self.expressions.compile if activity.inline else self.expressions.compile_lazy
+        parts = [compile(part) for part in node.arguments]
         site, span, meter = node.site, node.span, self.meter
         written = written_path(node)
         takes_columns = self.program.file_tasks and reads_table(activity)
@@ -239,6 +245,10 @@ class StatementCompiler:
             values = []
             for part in parts:
                 values.append((yield from part.run(frame)) if part.waits else part.run(frame))
+            # Whether a call is quick decides whether it is recorded, so that must not depend on laziness.
+            values = [
+                value if _is_forwarded(value, may_be_quick=bool(function)) else materialize(value) for value in values
+            ]
             if function is not None and are_few(values):
                 try:
                     result = function(*values)
@@ -250,8 +260,7 @@ class StatementCompiler:
                 claim_file(frame.branch, values[written], span, activity.name)
             result = yield CallCommand((*frame.path, site), node, tuple(values), span, takes_columns)
             values.clear()
-            meter.made(result, span, parts=True)
-            return result
+            return meter.receive(result, span)
 
         return Code(run, waits=True)
 
@@ -336,7 +345,17 @@ class StatementCompiler:
             captured = [self.expressions.compile(load) for load in task.captured]
         start = self._arguments(node, implementation)
         owned = [(branch, hops, slot) for branch, variable, hops, slot in node.owned if variable not in around]
-        parts = ControlParts(lazies, bodies, arrow, task, captured, owned, self.program.offer)
+        parts = ControlParts(
+            lazies,
+            bodies,
+            arrow,
+            task,
+            captured,
+            owned,
+            self.program.offer,
+            compile_apart=self._compile_apart,
+            is_forwarded=lambda: node.span in self._forwarded_steps,
+        )
         driver = ControlDriver(node, self.meter, self.expressions.text, self.program.line_of, parts)
         drive = driver.drive if node.arrow is None else driver.drive_transform
 
@@ -348,6 +367,13 @@ class StatementCompiler:
             return (yield from drive(frame, (yield from start.run(frame))))
 
         return Code(run, waits=True)
+
+    def _compile_apart(self, node: ir.Expression, meter: Meter, on_warning: OnWarning) -> Code:
+        return StatementCompiler(self.program, self.offer, meter, on_warning).expressions.compile(node)
+
+    @cached_property
+    def _forwarded_steps(self) -> set[Span]:
+        return {span for job in self.program.jobs.values() for span in find_forwarded_steps(job)}
 
     def _body(self, part: ir.BodyPart, *, branches: bool) -> CompiledBody:
         if branches:
@@ -371,7 +397,8 @@ class StatementCompiler:
                     parts.append(("constant", Arrow(), None))
                 case Role.EACH:
                     assert given is not None and not isinstance(given, int)
-                    parts.append(("each", self.expressions.compile(given), given.type))
+                    compile = self.expressions.compile_lazy if node.activity.takes_lazy else self.expressions.compile
+                    parts.append(("each", compile(given), given.type))
                 case _ if given is None:
                     parts.append(("constant", parameter.default, None))
                 case _:
@@ -413,6 +440,10 @@ class StatementCompiler:
 def _ends_early(block: ir.Block) -> bool:
     """True if a loop may end before its last item: its block has a `Break` or `Return`."""
     return any(isinstance(each, Activity) and each.leaves for each in nodes_in(block))
+
+
+def _is_forwarded(value: Any, *, may_be_quick: bool) -> bool:
+    return isinstance(value, ForwardedResults) and (not may_be_quick or len(value) > VALUES_MAX)
 
 
 def may_be_quick(activity: Activity) -> bool:

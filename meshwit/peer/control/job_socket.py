@@ -21,6 +21,7 @@ from meshwit.codec import Codec, CodecError
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.value_files import places
 from meshwit.lang.value_text import NESTING_MAX
+from meshwit.model.lazy_values import ITEMS_KEPT, LazyValue, abbreviate
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.guard import Receive, Scope, Send
@@ -63,8 +64,6 @@ KEEP_MAX_S: Final = 366 * 86400.0
 STANDBYS_MAX: Final = 16
 TURN_S: Final = 0.005
 """Time for sending to one client in one turn of the loop."""
-ITEMS_KEPT: Final = 1000
-"""Items kept per value, across all depths; more than any line can show."""
 
 
 class SocketLimits(Protocol):
@@ -383,6 +382,8 @@ def brief(outcome: Outcome) -> Outcome:
 
 def _shortened(value: Any) -> Any:
     """The outermost collection keeps its length, which is shown: NULL stands for its later items."""
+    if isinstance(value, LazyValue):
+        return abbreviate(value)
     if type(value) not in (list, tuple) or next(places(value), None) is not None:
         return value
     items, _ = _first_items(value, ITEMS_KEPT, 1)

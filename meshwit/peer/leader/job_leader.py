@@ -29,6 +29,7 @@ from meshwit.lang.runtime.commands import (
     Tracing,
     Withdrawal,
 )
+from meshwit.lang.runtime.forwarded_results import decode_or_null
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.value_text import short_text
 from meshwit.model.ids import PeerId
@@ -218,6 +219,10 @@ class JobLeader(Leader):
         step = self._given(number, peer)
         return step if step is not None and step.paths is not None else None
 
+    def reported_step(self, number: int, peer: PeerId) -> StepRun | None:
+        """A running step, if the peer was given items of it."""
+        return self._given(number, peer)
+
     def is_own_worker(self, peer: PeerId) -> bool:
         """Whether a peer is this one, whose tasks use the job's folder directly."""
         return peer in self._dispatcher.workers and self._dispatcher.workers[peer].home
@@ -286,7 +291,7 @@ class JobLeader(Leader):
     # --- the outcome -------------------------------------------------------------------------------------------
 
     def variables(self) -> dict[str, Any]:
-        """Current variables of the outer block."""
+        """Current variables of the outer block; some may be `LazyValue`s."""
         return self._interpreter.variables()
 
     @property
@@ -551,7 +556,7 @@ def partial_results(
         name = names.get(path[0], f"step {path[0]}")
         numbered = (f"{name} #{number}" for number in itertools.count(2))
         unused = next(one for one in itertools.chain([name], numbered) if one not in partial)
-        partial[unused] = dict(sorted(items.items()))
+        partial[unused] = {number: decode_or_null(items[number]) for number in sorted(items)}
     return partial
 
 

@@ -39,6 +39,7 @@ from meshwit.peer.leader.effects import (
 )
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.script.lazy_results import read_lazily
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
 from meshwit.peer.leader.steps.retries import CONTESTED, DISCARDED, NEEDS_SUBMITTER, RUN_FAILED
 from meshwit.peer.leader.steps.step_run import StepRun
@@ -205,8 +206,15 @@ def take_report(
 ) -> tuple[list[Effect], WorkerReport]:
     """Decode a worker's results and give them to the leader. Returns the effects, and the report with its values."""
     done = report.done
+    step = leader.reported_step(done.step, report.peer) if isinstance(leader, JobLeader) else None
     read = read_results(
-        done, report.buffers, codec, faults, measured=isinstance(leader, JobLeader), bounded=is_outsider(report.peer)
+        done,
+        report.buffers,
+        codec,
+        faults,
+        measured=isinstance(leader, JobLeader),
+        bounded=is_outsider(report.peer),
+        step=step,
     )
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
     for item, warnings in done.warnings.items():
@@ -349,13 +357,21 @@ def read_results(
     *,
     measured: bool = False,
     bounded: bool = False,
+    step: StepRun | None = None,
 ) -> ReportedResults:
-    """Parse a report with validated item numbers; `faults` overrides its errors, for results that are unusable here."""
+    """Parse a report with validated item numbers; `faults` overrides its errors, for results that are unusable here.
+
+    With the `step` of a script, values stay lazy where it allows that.
+    """
     numbers = report.items.numbers
     seconds = array.array("f")
     try:
         seconds.frombytes(report.seconds)
-        values = codec.decode(report.header, buffers, bounded=bounded) if report.header else [None] * len(numbers)
+        if step is not None and not bounded and (lazy := read_lazily(step, report, buffers, codec)):
+            values, size = lazy
+        else:
+            values = codec.decode(report.header, buffers, bounded=bounded) if report.header else [None] * len(numbers)
+            size = size_of([values], sampled=True) if measured else NO_SIZE
         if len(values) != len(numbers) or len(seconds) != len(numbers):
             raise CodecError(f"{len(values)} values of {len(numbers)} items")
     except (CodecError, ValueError, TypeError) as reason:
@@ -363,9 +379,7 @@ def read_results(
         none = array.array("f", bytes(4 * len(numbers)))
         return ReportedResults(numbers, [None] * len(numbers), none, dict.fromkeys(numbers, unreadable), True)
     found = dict(faults) or {number: _fault_of(report, number) for number in report.failures}
-    return ReportedResults(
-        numbers, values, seconds, found, bool(faults), size_of([values], sampled=True) if measured else NO_SIZE
-    )
+    return ReportedResults(numbers, values, seconds, found, bool(faults), size)
 
 
 def _fault_of(report: TaskResults, number: int) -> TaskFault:

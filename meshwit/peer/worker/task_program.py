@@ -7,6 +7,7 @@ were sent with the task.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -140,7 +141,7 @@ class TaskPrograms:
         fields = {
             "controllers": controllers,
             "task": sent["task"],
-            "captured": sent["captured"],
+            "captured": dataclasses.replace(sent["captured"], streamed=self._find_streamed(sent["task"])),
             "device": self.device,
             "cores": max(0, opened.cores),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
@@ -168,6 +169,16 @@ class TaskPrograms:
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         runs_program = any(call.runs_program for call in called)
         return TaskProgram(fields, activity, is_sandboxed=is_sandboxed, runs_code=runs_code, runs_program=runs_program)
+
+    def _find_streamed(self, task: object) -> int | None:
+        """The position of the captured value that a checked task passes only to a parameter that `streams`."""
+        match task:
+            case ["invoke", str(name), int(form), list(arguments), _]:
+                activity = self._registry.offer.activities[name]
+                if activity.streams and all(part[:2] == ["load", slot] for slot, part in enumerate(arguments, 1)):
+                    names = [parameter.name for parameter in activity.forms[form].parameters]
+                    return names.index(activity.streams) if activity.streams in names else None
+        return None
 
     def move_into_view(self, program: TaskProgram, opened: OpenStep, variables: dict[str, str]) -> dict[str, Any]:
         """The fields for a process that has the caller's files and software, and these variables."""

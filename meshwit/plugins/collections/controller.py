@@ -14,11 +14,14 @@ from itertools import compress, islice, repeat
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lang import control
+from meshwit.lang.columns.column_cells import ColumnCells
+from meshwit.lang.columns.column_rows import ColumnRows
 from meshwit.lang.control import Control
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
+from meshwit.model.lazy_values import LazyValue
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import (
     are_equal,
@@ -68,10 +71,18 @@ class Collections(Controller):
 
     # --- some of the items ---------------------------------------------------------------------------------------
 
-    @composite(gives=Gives.COLLECTION)
+    @composite(gives=Gives.COLLECTION, takes_lazy=True)
     def Filter(self, each: Each, test: Test) -> Control:
         """The items for which the expression after `=>` is true, in order."""
-        return list(compress(each, (yield from _truths("Filter", each, test))))
+        values = yield control.ApplyEach(test, each, takes_cells=True)
+        if isinstance(values, ColumnCells):
+            if isinstance(each, ColumnRows) and (positions := values.true_positions()) is not None:
+                return each.select(positions)
+            values = values.to_list()
+        yield from _refuse_null("Filter", values)
+        if isinstance(each, LazyValue):
+            return each.select(list(compress(range(len(each)), values)))
+        return list(compress(each, values))
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Take(self, items: Array, count: Int) -> Array:
@@ -113,10 +124,13 @@ class Collections(Controller):
         """
         return in_order(items, items, descending=descending)
 
-    @composite(name="Transform.Sort", gives=Gives.COLLECTION)
+    @composite(name="Transform.Sort", gives=Gives.COLLECTION, takes_lazy=True)
     def sort_by(self, each: Each, arrow: Arrow, descending: Bool = False) -> Control:
         """The items sorted by the value after `=>`; ties keep their order."""
-        return in_order(each, (yield control.ApplyEach(arrow, each)), descending=descending)
+        keys = yield control.ApplyEach(arrow, each)
+        if isinstance(each, LazyValue):
+            return each.select(in_order(range(len(each)), keys, descending=descending))
+        return in_order(each, keys, descending=descending)
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Reverse(self, items: Array) -> Array:
@@ -125,10 +139,14 @@ class Collections(Controller):
 
     # --- other collections ---------------------------------------------------------------------------------------
 
-    @composite(gives="TupleCollection")
+    @composite(gives="TupleCollection", takes_lazy=True)
     def GroupBy(self, each: Each, arrow: Arrow) -> Control:
         """Tuples (value, items) for each value after `=>`, in order of first appearance."""
-        values = yield control.ApplyEach(arrow, each)
+        values = yield control.ApplyEach(arrow, each, takes_cells=True)
+        if isinstance(values, ColumnCells):
+            if isinstance(each, ColumnRows) and (lazy := each.group(values, identities(values.values.tolist()))):
+                return lazy
+            values = values.to_list()
         keys = identities(values)
         groups: defaultdict[object, list[Any]] = defaultdict(list)
         for key, item in zip(keys, each, strict=True):
@@ -143,7 +161,7 @@ class Collections(Controller):
         """Concatenates a collection of collections."""
         return _flat(items)
 
-    @composite(name="Transform.Flatten", gives=Gives.ITEM)
+    @composite(name="Transform.Flatten", gives=Gives.ITEM, takes_lazy=True)
     def flatten_each(self, each: Each, arrow: Arrow) -> Control:
         """Concatenates the collections that the expression after `=>` returns."""
         return _flat((yield control.ApplyEach(arrow, each)))
@@ -155,17 +173,22 @@ class Collections(Controller):
         """The sum of numbers or time spans, ignoring NULL; 0 if empty."""
         return _sum(items)
 
-    @composite(name="Transform.Sum", gives=Gives.ITEM)
+    @composite(name="Transform.Sum", gives=Gives.ITEM, takes_lazy=True)
     def sum_of(self, each: Each, arrow: Arrow) -> Control:
         """The sum of the values after `=>`."""
-        return _sum((yield control.ApplyEach(arrow, each)))
+        values = yield control.ApplyEach(arrow, each, takes_cells=True)
+        if not isinstance(values, ColumnCells):
+            return _sum(values)
+        if (numbers := values.typed()) is None or numbers.dtype == bool:
+            return _sum(values.to_list())
+        return math.fsum(numbers.data) if numbers.dtype == float else sum(numbers.data)
 
     @activity(inline=True, gives=Gives.ITEM)
     def Min(self, items: Array) -> Object:
         """The smallest item, ignoring NULL. Fails if empty."""
         return extreme(items, min, "Min")
 
-    @composite(name="Transform.Min", gives=Gives.ITEM)
+    @composite(name="Transform.Min", gives=Gives.ITEM, takes_lazy=True)
     def min_of(self, each: Each, arrow: Arrow) -> Control:
         """The smallest of the values after `=>`."""
         return extreme((yield control.ApplyEach(arrow, each)), min, "Min")
@@ -175,7 +198,7 @@ class Collections(Controller):
         """The largest item, ignoring NULL. Fails if empty."""
         return extreme(items, max, "Max")
 
-    @composite(name="Transform.Max", gives=Gives.ITEM)
+    @composite(name="Transform.Max", gives=Gives.ITEM, takes_lazy=True)
     def max_of(self, each: Each, arrow: Arrow) -> Control:
         """The largest of the values after `=>`."""
         return extreme((yield control.ApplyEach(arrow, each)), max, "Max")
@@ -185,7 +208,7 @@ class Collections(Controller):
         """The mean of numbers, ignoring NULL. Fails if empty."""
         return _average(items)
 
-    @composite(name="Transform.Average", gives="Double")
+    @composite(name="Transform.Average", gives="Double", takes_lazy=True)
     def average_of(self, each: Each, arrow: Arrow) -> Control:
         """The mean of the values after `=>`."""
         return _average((yield control.ApplyEach(arrow, each)))
@@ -195,7 +218,7 @@ class Collections(Controller):
         """The middle of the sorted numbers, or the mean of the middle two, ignoring NULL. Fails if empty."""
         return _median(items)
 
-    @composite(name="Transform.Median", gives="Double")
+    @composite(name="Transform.Median", gives="Double", takes_lazy=True)
     def median_of(self, each: Each, arrow: Arrow) -> Control:
         """The median of the values after `=>`."""
         return _median((yield control.ApplyEach(arrow, each)))
@@ -205,17 +228,17 @@ class Collections(Controller):
         """The sample standard deviation, ignoring NULL. Fails for fewer than two numbers."""
         return _deviation(items)
 
-    @composite(name="Transform.Deviation", gives="Double")
+    @composite(name="Transform.Deviation", gives="Double", takes_lazy=True)
     def deviation_of(self, each: Each, arrow: Arrow) -> Control:
         """The standard deviation of the values after `=>`."""
         return _deviation((yield control.ApplyEach(arrow, each)))
 
-    @composite(gives="Bool")
+    @composite(gives="Bool", takes_lazy=True)
     def Any(self, each: Each, test: Test) -> Control:
         """True if the expression after `=>` is true for any item."""
         return any((yield from _truths("Any", each, test)))
 
-    @composite(gives="Bool")
+    @composite(gives="Bool", takes_lazy=True)
     def All(self, each: Each, test: Test) -> Control:
         """True if the expression after `=>` is true for every item."""
         return all((yield from _truths("All", each, test)))
@@ -233,10 +256,14 @@ class Collections(Controller):
 
 def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
     values = yield control.ApplyEach(test, items)
+    yield from _refuse_null(name, values)
+    return values
+
+
+def _refuse_null(name: str, values: list[Any]) -> Control:
     if None in values:
         at = values.index(None)
         yield control.Fail(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
-    return values
 
 
 def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:

@@ -24,6 +24,7 @@ _INFINITY = re.compile(r"[-+]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
 _FORTRAN = re.compile(r"([-+]?\d+)\.(\d*)(?:(?:[eE]|[dD](?=[-+]))([-+]?\d+))?")
 _DEPENDS_ON_DIGITS = re.compile(r"(?<![.\d])\d{16}|[eE]\+?\d{3}")
 """Whether such a number fits a Double does not follow from another one of the same pattern."""
+_BARE = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 _OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
 """Ambiguous numbers: `1.234` may use a thousands or a decimal separator."""
 
@@ -119,6 +120,11 @@ def all_numbers(cells: NumberCells, examples: Sequence[Any]) -> Sequence[Any] | 
             if kind is float and _DEPENDS_ON_DIGITS.search(sample.translate(table)):
                 return None
             code = "q" if kind is int else "d"
+            is_bare = (
+                not missing and all(map(_BARE.fullmatch, cells.raw_examples)) and sample.translate(table) == sample
+            )
+            if is_bare and (parsed := cells.parse_natively(code)) is not None:
+                return parsed
             packed = array(code)
             with_gaps: list[Any] = []
             as_json = table | {ord("\n"): ","}

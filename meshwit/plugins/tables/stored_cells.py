@@ -59,7 +59,7 @@ class CodedCells(StoredCells):
         """The column with these values in place of its `examples`."""
         if len(values) == len(self):
             return ColumnValues(values)
-        if len(values) <= 1 << 16:  # the low halves suffice
+        if len(values) <= 1 << 16 and self.codes.typecode == "I":  # the low halves suffice
             return ColumnValues(values, array("H", self.codes.tobytes())[sys.byteorder == "big" :: 2])
         return ColumnValues(values, self.codes)
 
@@ -82,7 +82,6 @@ class NumberCells(StoredCells):
 
     def __init__(self, clean: Callable[[str], str | None]) -> None:
         super().__init__(clean)
-        self.blocks: list[str] = []
         self._starts = [0]
         self._shapes: set[str] = set()
         self.raw_examples: list[str] = []
@@ -98,12 +97,17 @@ class NumberCells(StoredCells):
                 if shape not in self._shapes:
                     self._shapes.add(shape)
                     self.raw_examples.append(cell)
-        self.add_lines(text, len(block))
-
-    def add_lines(self, text: str, count: int) -> None:
-        """Append a block of `count` lines whose patterns are all in `raw_examples`."""
         self.blocks.append(text)
-        self._starts.append(len(self) + count)
+        self._starts.append(len(self) + len(block))
+
+    @cached_property
+    def blocks(self) -> list[str]:
+        """The raw strings, with a line per cell."""
+        return []
+
+    def parse_natively(self, code: str) -> Sequence[Any] | None:
+        """Cells that are all like `-12.5`, as an array of that type code; None if this storage has no parser."""
+        return None
 
     @cached_property
     def examples(self) -> list[str | None]:

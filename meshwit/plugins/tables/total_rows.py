@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import re
+from array import array
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import accumulate, islice
 from typing import Final
 
 from meshwit.codec import ColumnValues
+from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import Column
 
@@ -22,6 +24,9 @@ _LABELS_MAX: Final = 5
 """Maximum number of labelled rows compared with the sums above them."""
 _CHANCE_BELOW: Final = 100
 _ADDED_MIN: Final = 4
+_NUMPY_ROWS_MIN: Final = 500_000
+"""Fewer rows are added in less time than NumPy takes to import."""
+_numpy = lazy_module("numpy")
 
 
 def warn_total_rows(columns: Sequence[Column], values: Sequence[ColumnValues]) -> None:
@@ -64,13 +69,23 @@ def _adds_all(values: Sequence[ColumnValues]) -> bool:
     count = 0
     for column in values:
         (total,) = column.cells(-1)
-        if isinstance(total, int | float) and total >= _CHANCE_BELOW:
+        if isinstance(total, int | float) and total >= _CHANCE_BELOW and _may_add_up(column, total):
             with suppress(TypeError):  # a spreadsheet's column may mix types
                 if not math.isclose(sum(filter(None, column.cells(0, -1))), total, rel_tol=1e-9):
                     continue
             numbers = [cell for cell in column.cells(0, -1) if isinstance(cell, int | float) and cell]
             count += len(numbers) if len(numbers) > 1 and math.isclose(sum(numbers), total, rel_tol=1e-9) else 0
     return count >= _ADDED_MIN
+
+
+def _may_add_up(column: ColumnValues, total: float) -> bool:
+    """False for a long array whose sum is further from the total than rounding can explain."""
+    if not isinstance(column.values, array) or column.length < _NUMPY_ROWS_MIN:
+        return True
+    above = _numpy.asarray(column.values)[:-1]
+    with _numpy.errstate(all="ignore"):
+        largest_sum = len(above) * max(float(above.max()), -float(above.min()))
+        return not abs(above.sum(dtype=float) - total) > 1e-8 * (largest_sum + total)
 
 
 def _is_sum(total: float, above: Sequence[object]) -> bool:

@@ -91,7 +91,7 @@ class Text(Controller):
         """
         return ranked(Counter(words(text)), top)
 
-    @activity
+    @activity(streams="collections")
     def MergeFrequencies(self, collections: Array, top: Int | None = None) -> TupleCollection:
         """The sum of several Text.WordFrequencies results, in the same order; NULL is ignored.
 

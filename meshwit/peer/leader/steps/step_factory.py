@@ -62,4 +62,5 @@ def grid_step(
         config=SCHEDULING.for_items_of(item_bytes), near=estimates.near(command.items),
     )  # fmt: skip
     step.paths = command.paths
+    step.encoded_items_max = command.encoded_items_max
     return step

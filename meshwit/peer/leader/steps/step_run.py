@@ -93,6 +93,8 @@ class StepRun:
         self.number = number
         self.since = 0
         self.paths: StepPaths | None = None
+        self.encoded_items_max = 0
+        """What is left of `StepCommand.encoded_items_max`."""
         self.path = path
         self.task = task
         self.captured = captured
