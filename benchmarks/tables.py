@@ -20,7 +20,7 @@ from benchmarks.ratio import Verdict, at_most, main, measure, report
 from benchmarks.word_count import folder_with_peer
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-LIMITS = {200_000: 1.5, 2_000_000: 3}
+LIMITS = {200_000: 1.5, 2_000_000: 1.5}
 PANDAS = """
 import pandas
 sales = pandas.read_csv("sales.csv", parse_dates=["Date"])

@@ -25,6 +25,7 @@ from benchmarks.loopback import Peers
 from benchmarks.ratio import Verdict, at_most, main, measure, report
 from meshwit.peer.control import runtime_file
 
+LIMITS = {5_000: 1.5, 50_000: 1.1}
 EACH = '(p in Files.Glob("d/*/*.txt")) => Text.WordFrequencies(Files.ReadText(p))'
 SCRIPTS = {
     "ForEach": f"Job:Main() {{ Array:counts = Grid.ForEach{EACH}; Return(Text.MergeFrequencies(counts)[0].Item2); }}",
@@ -87,7 +88,7 @@ def folder_with_peer():
 def word_count(options: argparse.Namespace) -> list[Verdict]:
     verdicts, medians, written = [], {}, 0
     with folder_with_peer() as peers:
-        for count in (2_000, 5_000, 20_000):
+        for count in LIMITS:
             write_files(range(written, written := count))
             run = partial(_run, peers, _pool())
             ours = {f"{name}, no peer": partial(run, f"{name}.wit", "--here") for name in SCRIPTS}
@@ -95,10 +96,11 @@ def word_count(options: argparse.Namespace) -> list[Verdict]:
             rows = measure({"Pool": _pool, **ours}, rounds=options.rounds, work=count, unit="files/s")
             report(f"{count:,} files", rows)
             took = medians[count] = {row["name"]: row["median_s"] for row in rows}
-            if count > 2_000:
-                verdicts += [at_most(f"{count:,} files, {name}", 1.5, took[name] / took["Pool"], "x") for name in ours]
+            verdicts += [
+                at_most(f"{count:,} files, {name}", LIMITS[count], took[name] / took["Pool"], "x") for name in ours
+            ]
     return verdicts + [
-        at_most(f"ten times the files, {name}", 11, medians[20_000][name] / medians[2_000][name], "x") for name in ours
+        at_most(f"ten times the files, {name}", 11, medians[50_000][name] / medians[5_000][name], "x") for name in ours
     ]
 
 

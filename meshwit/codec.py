@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.model.lazy_values import LazyValue
+from meshwit.model.lazy_values import LazyValue, PaddedList
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 if TYPE_CHECKING:
@@ -395,6 +395,9 @@ class _Encoding:
             return Ext(code, write(value))
         if kind is bytes or kind is bytearray or kind is memoryview:
             return self._bytes(value)
+        if kind is PaddedList:
+            items = b"".join(map(_ENCODER.encode, self._trees(value.items, depth)))
+            return msgspec.Raw(b"\xdd" + value.length.to_bytes(4) + items + b"\xc0" * (value.length - len(value.items)))
         if kind is EncodedItem:
             return value.data
         if isinstance(value, LazyValue):
@@ -444,7 +447,8 @@ class _Encoding:
         return code, bytes(data) if len(data) <= INLINE_BYTES_MAX else self._aside(data)
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
-        return [self.tree(value, depth + 1) for value in values]
+        tree, plain = self.tree, _PLAIN if not self.wide else _NOTHING
+        return [value if type(value) in plain else tree(value, depth + 1) for value in values]
 
     def _mapping(self, mapping: dict[Any, Any], depth: int) -> object:
         for key in mapping:

@@ -483,7 +483,9 @@ def _start(
 
 def _without_lazy_values(outcome: Outcome, *, brief: bool) -> Outcome:
     convert = abbreviate if brief else materialize
-    built = {name: convert(value) for name, value in outcome.variables.items() if isinstance(value, LazyValue)}
+    built = {
+        name: materialize(convert(value)) for name, value in outcome.variables.items() if isinstance(value, LazyValue)
+    }
     return replace(outcome, variables=outcome.variables | built)
 
 

@@ -136,6 +136,8 @@ class Spread(msgspec.Struct, frozen=True):
     options: Any = None
     summed: bool = False
     """Resume with the sum of the results instead; see `runtime.sums`."""
+    takes_lazy: bool = False
+    """It may be resumed with a `LazyValue`, which the activity must return as it is."""
 
 
 class Sleep(msgspec.Struct, frozen=True):

@@ -55,7 +55,7 @@ SCALAR_TYPES = frozenset((int, float, str, bool, type(None), datetime, timedelta
 
 def are_plain(values: Iterable[Any]) -> bool:
     """True if their types show that none of the values is or holds a file."""
-    return set(map(type, values)) <= SCALAR_TYPES
+    return SCALAR_TYPES.issuperset(map(type, values))
 
 
 def _is_plain_table(values: Sequence[Any]) -> bool:

@@ -5,6 +5,7 @@ A lazy value holds no files. It may be a whole variable, result or argument, but
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Any, ClassVar, Final
@@ -46,6 +47,12 @@ class LazyValue:
         """The list of the items at these distinct positions, lazy if possible."""
         return list(map(self.value.__getitem__, positions))
 
+    def copy(self) -> LazyValue:
+        """A lazy value that builds a separate list."""
+        other = copy.copy(self)
+        vars(other).pop("value", None)
+        return other
+
     def members(self) -> dict[str, Any]:
         """The members that are known without building the value."""
         return {"Count": len(self)}
@@ -58,7 +65,8 @@ class LazyValue:
         raise NotImplementedError
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self.value)
+        items: list[Any] = self.value
+        return iter(items)
 
     def __getitem__(self, position: Any) -> Any:
         return self.value[position]
@@ -69,11 +77,23 @@ def materialize(value: Any) -> Any:
     return value.value if isinstance(value, LazyValue) else value
 
 
+class PaddedList(LazyValue):
+    """A list in which NULL follows the given items."""
+
+    def __init__(self, items: list[Any], length: int) -> None:
+        self.items = items
+        self.length = length
+
+    def __len__(self) -> int:
+        return self.length
+
+    def head(self, count: int) -> Any:
+        padded: list[Any] = [None] * min(count, self.length)
+        padded[: len(self.items)] = self.items[:count]
+        return padded
+
+
 def abbreviate(value: LazyValue) -> Any:
-    """The value for display: it keeps its length, but NULL stands for its later items."""
+    """The value for display, perhaps lazy: it keeps its length, but NULL stands for its later items."""
     shown = value.preview(ITEMS_KEPT)
-    if type(shown) is tuple:
-        return shown
-    items: list[Any] = [None] * len(value)
-    items[: len(shown)] = shown
-    return items
+    return shown if type(shown) is tuple else PaddedList(shown, len(value))

@@ -25,7 +25,7 @@ class Grid(Controller):
     @composite(leader=True)
     def ForEach(self, each: Each, arrow: Arrow, options: Options = DEFAULTS) -> Control:
         """Applies a call to every item, on all peers that can run it. Returns the results in the order of the items."""
-        return (yield control.Spread(arrow, each, options))
+        return (yield control.Spread(arrow, each, options, takes_lazy=True))
 
     @composite(leader=True, gives=Gives.ITEM)
     def Sum(self, each: Each, arrow: Arrow, options: Options = DEFAULTS) -> Control:

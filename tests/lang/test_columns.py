@@ -6,6 +6,7 @@ import datetime
 import math
 import random
 from array import array
+from collections.abc import Iterable
 from typing import Any
 
 import pytest
@@ -25,7 +26,13 @@ ROWS = 300
 NUMBERS = ["r.Amount", "r.Units", 'r["Id"]', "r.unit_price", "r.Gaps", "r.Huge", "r.Date.Year", "r.City.Length"]
 CONSTANTS = ["2", "0", "2.5", "limit", "share", "3000000000", "1e308", "Float(0.1)", "Decimal(2)"]
 OTHERS = ["r.City", "r.Date", "r.Paid", "r.Mixed", "r.Note", "r.Odd", "r.Missing", 'r["city"]', "r"]
-OTHERS += ['r.City + "-" + r.Units', "Tuple(r.City, r.Paid)", "[r.City]", "Text.Upper(r.City)", "r.Units + Random.Integer(0, 3)"]
+OTHERS += [
+    'r.City + "-" + r.Units',
+    "Tuple(r.City, r.Paid)",
+    "[r.City]",
+    "Text.Upper(r.City)",
+    "r.Units + Random.Integer(0, 3)",
+]
 TESTS = ['r.City == "Graz"', 'r.Date >= "2025-01-01"', "r.Paid", "r.Gaps != NULL", "r.Gaps == NULL", 'r.Units == "2"']
 TESTS += ["r.Mixed == 1", "r.Mixed", 'r.Note != "a"', "r.Odd == r.Odd", "(r.Gaps != NULL && r.Gaps > 0)"]
 
@@ -141,8 +148,8 @@ def both_forms(table: ColumnTable) -> tuple[ColumnRows, list[dict[str, Any]]]:
     return lazy_rows(CODEC.decode_lone_table(*encoded), rows_min=1), CODEC.decode(*encoded)[0]
 
 
-@pytest.mark.parametrize("seeds", [range(25), pytest.param(range(25, 1000), marks=pytest.mark.long)])
-def test_generated_scripts_do_the_same_on_columns_and_rows(seeds: range) -> None:
+@pytest.mark.parametrize("seeds", [[*range(25), 182, 387], pytest.param(range(25, 1000), marks=pytest.mark.long)])
+def test_generated_scripts_do_the_same_on_columns_and_rows(seeds: Iterable[int]) -> None:
     for seed in seeds:
         rng = random.Random(seed)
         body, forms = generate_script(rng), both_forms(generate_table(rng))

@@ -29,7 +29,7 @@ for text, options in json.load(sys.stdin):
         rows = ["refused"]
     print(json.dumps(list(map(repr, rows))))
 """
-WITH_ARROW = "import meshwit.plugins.tables.arrow_splitting as module; module.CHARS_MIN = 0"
+WITH_ARROW = "import meshwit.plugins.tables.arrow_splitting as module; module.CHARS_MIN = 0; module.BLOCK_CHARS = 4000"
 _GERMAN = str.maketrans(",.", ".,")
 CELLS = [
     lambda r: str(r.randrange(20)),

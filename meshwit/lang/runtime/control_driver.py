@@ -232,8 +232,7 @@ class ControlDriver:
         inner = frame.below(part.space_size, frame.path, frame.branch)
         cells = yield from ColumnArrow(self.compile_apart, inner, meter).attempt(part.call, rows)
         if cells is not None:
-            meter.steps += len(rows) - 1
-            meter.step(self.node.span)
+            meter.steps += len(rows)
             if meter.steps >= meter.breath:
                 yield YIELD_TURN
         return cells
@@ -272,7 +271,7 @@ class ControlDriver:
         try:
             if step is not None and operation.summed:
                 result = yield from sum_in_groups(step)
-            elif step is not None and self._may_stay_encoded(step):
+            elif step is not None and operation.takes_lazy and self._may_stay_encoded(step):
                 room = self.meter.limits.items_held
                 result = as_script_value((yield msgspec.structs.replace(step, encoded_items_max=room)))
             else:

@@ -23,7 +23,7 @@ from meshwit.lang.runtime.frames import YIELD_TURN, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.run_warnings import RunWarnings
 from meshwit.lang.syntax.tree import Span
-from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
+from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, CollectionType, ScriptType, describe
 from meshwit.lang.value_sizes import PLAIN_TYPES, SMALL_TYPES
 from meshwit.lang.value_text import text_of
 from meshwit.model.lazy_values import LazyValue, materialize
@@ -363,7 +363,7 @@ class ExpressionCompiler:
         if isinstance(value, LazyValue):
             assert self.meter is not None
             self.meter.weigh(value, span)
-            return value
+            return value.copy()
         kind = self.offer.type_of(value) if type == OBJECT else self.offer.types[type]
         if kind.element is None or kind.name == OBJECT:
             raise failed_at(span, f"{describe(value)} cannot be iterated over")
@@ -488,7 +488,9 @@ def _combined_waiting(
 
 def _convert(kind: ScriptType, value: Any) -> Any:
     if isinstance(value, LazyValue):
-        return value if kind.name in value.types else kind.coerce(value.value)
+        if kind.name not in value.types:
+            return kind.coerce(value.value)
+        return value.copy() if isinstance(kind, CollectionType) else value  # as `coerce`: sharing affects steps
     return None if value is None else kind.coerce(value)
 
 

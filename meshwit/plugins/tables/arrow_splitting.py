@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import codecs
 import io
 from array import array
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import count, repeat
 from typing import Any, Final
 
 from meshwit.lazy import is_installed, lazy_module
+from meshwit.plugins.tables.splitting import block_slices
 from meshwit.plugins.tables.stored_cells import SHAPES, CodedCells, NumberCells, StoredCells
 
-_arrow, _compute, _csv, _numpy = map(lazy_module, ("pyarrow", "pyarrow.compute", "pyarrow.csv", "numpy"))
+_arrow, _csv, _numpy = map(lazy_module, ("pyarrow", "pyarrow.csv", "numpy"))
 
 CHARS_MIN: Final = 20_000_000
 """For less text, importing pyarrow takes longer than it saves."""
+BLOCK_CHARS: Final = 1 << 20
+"""Text that a thread splits at once. Less costs more calls; more leaves the processor's cache."""
 _BLOCK_ROWS: Final = 8192
 _BYTE_SHAPES: Final = bytes(SHAPES.get(byte, byte) for byte in range(256))
 
@@ -24,34 +28,51 @@ _BYTE_SHAPES: Final = bytes(SHAPES.get(byte, byte) for byte in range(256))
 def split_natively(text: str, start: int, separator: str, stored: list[StoredCells]) -> bool:
     """Fill empty columns from the text after `start`. Returns False, and leaves them empty, unless pyarrow is installed
     and the text is large, has no quotation marks, and has one row of that width in each line."""
-    if len(text) < CHARS_MIN or text.find('"', start) >= 0 or text[start] == "\ufeff" or not is_installed("pyarrow"):
+    if len(text) < CHARS_MIN or not is_installed("pyarrow"):
         return False
-    names = list(map(str, range(len(stored))))
     try:
-        data = memoryview(text.encode())[len(text[:start].encode()) :]
-        table = _csv.read_csv(
-            _arrow.BufferReader(data),
-            _csv.ReadOptions(column_names=names),
-            _csv.ParseOptions(delimiter=separator, quote_char=False, ignore_empty_lines=False),
-            _csv.ConvertOptions(column_types=dict.fromkeys(names, _arrow.string()), check_utf8=False),
-        )
+        types = [
+            _arrow.dictionary(_arrow.int32(), _arrow.string()) if isinstance(cells, CodedCells) else _arrow.string()
+            for cells in stored
+        ]
+        with ThreadPoolExecutor(_arrow.cpu_count()) as threads:
+            split = partial(_split_block, text, separator=separator, types=types)
+            blocks = list(threads.map(split, block_slices(text, start, BLOCK_CHARS)))
+            stored[:] = threads.map(_filled, stored, zip(*blocks, strict=True), repeat(separator))
     except (ImportError, ValueError):
         return False
-    blank = _compute.binary_length(table.column(0))
-    for column in table.columns[1:] if not _compute.min(blank).as_py() else ():
-        blank = _compute.add(blank, _compute.binary_length(column))
-    if not _compute.min(blank).as_py():
-        return False
-    with ThreadPoolExecutor(_arrow.cpu_count()) as threads:
-        stored[:] = threads.map(_filled, stored, table.columns, repeat(separator))
     return True
 
 
-def _filled(cells: StoredCells, column: Any, separator: str) -> StoredCells:
-    if not isinstance(cells, CodedCells):
-        return _ArrowNumberCells(cells.clean, column, separator)
-    chunks = column.dictionary_encode().chunks
-    cells.known.update(zip(chunks[-1].dictionary.to_pylist(), count()))
+def _split_block(text: str, block: slice, *, separator: str, types: Sequence[Any]) -> list[Any]:
+    """An Arrow array for each column. Raises ValueError."""
+    data = text[block].encode()
+    if b'"' in data or data.startswith(codecs.BOM_UTF8):
+        raise ValueError("pyarrow would read these characters differently")
+    named = {str(number): kind for number, kind in enumerate(types)}
+    table = _csv.read_csv(
+        _arrow.BufferReader(data),
+        _csv.ReadOptions(column_names=list(named), use_threads=False, block_size=len(data) + 1),
+        _csv.ParseOptions(delimiter=separator, quote_char=False, ignore_empty_lines=False),
+        _csv.ConvertOptions(column_types=named, check_utf8=False),
+    )
+    columns = [column.chunk(0) for column in table.combine_chunks().columns]
+    if _are_empty(columns[0]).any() and _numpy.logical_and.reduce(list(map(_are_empty, columns))).any():
+        raise ValueError("a row is empty")
+    return columns
+
+
+def _are_empty(strings: Any) -> Any:
+    if isinstance(strings, _arrow.DictionaryArray):
+        return _are_empty(strings.dictionary).take(_view(strings.indices, "i"))
+    return _numpy.diff(_numpy.frombuffer(strings.buffers()[1], "i", len(strings) + 1, 4 * strings.offset)) == 0
+
+
+def _filled(empty: StoredCells, chunks: Sequence[Any], separator: str) -> StoredCells:
+    if not isinstance(empty, CodedCells):
+        return _ArrowNumberCells(empty.clean, chunks, separator)
+    cells, chunks = CodedCells(empty.clean), _arrow.chunked_array(chunks).unify_dictionaries().chunks
+    cells.known.update(zip(chunks[0].dictionary.to_pylist(), count()))
     cells.codes = array("H" if len(cells.known) <= 1 << 16 else "I")
     for chunk in chunks:
         cells.codes.frombytes(_view(chunk.indices, "i").astype(cells.codes.typecode).view("B"))
@@ -61,16 +82,16 @@ def _filled(cells: StoredCells, column: Any, separator: str) -> StoredCells:
 class _ArrowNumberCells(NumberCells):
     """Leaves the strings in their Arrow column, and makes `blocks` only if they are needed."""
 
-    def __init__(self, clean: Callable[[str], str | None], column: Any, separator: str) -> None:
+    def __init__(self, clean: Callable[[str], str | None], chunks: Sequence[Any], separator: str) -> None:
         super().__init__(clean)
-        self._column, self._separator = column, separator
-        chunks = list(filter(len, column.chunks))
-        shapes = _arrow.chunked_array(list(map(_shapes, chunks))).dictionary_encode()
-        for strings, coded in zip(chunks, shapes.chunks, strict=True):
-            codes = _view(coded.indices, "i")  # numbered in order of first appearance
-            if new := range(len(self.raw_examples), codes.max() + 1):
-                firsts = _numpy.maximum.accumulate(codes).searchsorted(new)
+        self._column, self._separator = _arrow.chunked_array(chunks), separator
+        for strings in chunks:
+            coded = _shapes(strings).dictionary_encode()  # numbers them in order of first appearance
+            shapes = coded.dictionary.to_pylist()
+            if new := [code for code, shape in enumerate(shapes) if shape not in self._shapes]:
+                firsts = _numpy.maximum.accumulate(_view(coded.indices, "i")).searchsorted(new)
                 self.raw_examples += [strings[first].as_py() for first in firsts.tolist()]
+                self._shapes.update(shapes)
 
     @cached_property
     def blocks(self) -> list[str]:

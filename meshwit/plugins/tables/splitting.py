@@ -21,9 +21,14 @@ QUOTES: Final[dict[str, dict[str, Any]]] = {
 
 
 def _blocks(text: str, start: int, size: int = _BLOCK_CHARS) -> Iterator[str]:
+    return map(text.__getitem__, block_slices(text, start, size))
+
+
+def block_slices(text: str, start: int, size: int) -> Iterator[slice]:
+    """Divide the text after `start` into blocks of whole lines, of about `size` characters."""
     while start < len(text):
         end = text.find("\n", start + size) + 1 or len(text)
-        yield text[start:end]
+        yield slice(start, end)
         start = end
 
 

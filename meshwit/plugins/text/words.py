@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
-from operator import itemgetter
 from typing import Any
 
 from meshwit.lang.types import describe
@@ -69,13 +69,34 @@ def ranked(counts: Counter[str], top: int | None) -> list[tuple[Any, ...]]:
     """
     if top is not None and top < 0:
         raise ValueError(f"top is {top}: it must not be negative")
-    return sorted(sorted(counts.items(), key=itemgetter(0)), key=itemgetter(1), reverse=True)[:top]
+    count_of: Callable[[str], Any] = counts.get  # faster than indexing a subclass of dict
+    ordered = sorted(sorted(counts), key=count_of, reverse=True)[:top]
+    return list(zip(ordered, map(count_of, ordered), strict=True))
 
 
 def merged(collections: Iterable[object]) -> Counter[str]:
     """The sum of collections of (word, count), without those that are None. Raises ValueError for anything else."""
-    total: dict[str, int] = {}
-    get = total.get
+    with suppress(TypeError, ValueError):
+        return _add_up(collections)
+    raise next(_errors(collections))
+
+
+def _add_up(collections: Iterable[object]) -> Counter[str]:
+    totals: dict[str, list[int]] = {}  # a mutable cell takes one lookup per word instead of two
+    for position, collection in enumerate(collections):
+        for word, count in () if collection is None else _iterable(collection, position):
+            if type(count) is not int:
+                raise TypeError
+            try:
+                totals[word][0] += count
+            except KeyError:
+                totals[word] = [count]
+    if not {str}.issuperset(map(type, totals)):
+        raise TypeError
+    return Counter({word: total for word, (total,) in totals.items()})
+
+
+def _errors(collections: Iterable[object]) -> Iterator[ValueError]:
     for position, collection in enumerate(collections):
         for item in () if collection is None else _iterable(collection, position):
             try:
@@ -83,9 +104,7 @@ def merged(collections: Iterable[object]) -> Counter[str]:
             except (TypeError, ValueError):
                 word = count = None
             if type(word) is not str or type(count) is not int:
-                raise ValueError(f"item {position} holds {describe(item)} where a tuple (word, count) is needed")
-            total[word] = get(word, 0) + count
-    return Counter(total)
+                yield ValueError(f"item {position} holds {describe(item)} where a tuple (word, count) is needed")
 
 
 def _iterable(collection: object, position: int) -> Iterable[Any]:

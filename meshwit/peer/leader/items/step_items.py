@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
-from meshwit.model.input_text import describe_call, describe_input, shown_part
+from meshwit.model.input_text import INPUT_CHARS_MAX, describe_call, describe_input, shown_part
+from meshwit.model.lazy_values import LazyValue
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.items import ItemAction, ItemView
 from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
@@ -156,7 +157,11 @@ class StepItems:
         if self._frames:
             return describe_input(self._frames[index][1].rpartition("/")[2])
         if self.step.single:
-            return describe_call(self.step.activity, self.step.captured)
+            shown = (
+                value.preview(INPUT_CHARS_MAX) if isinstance(value, LazyValue) else value
+                for value in self.step.captured
+            )
+            return describe_call(self.step.activity, shown)
         return describe_input(shown_part(self.step.items[index]))
 
 

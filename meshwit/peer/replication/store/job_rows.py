@@ -25,7 +25,8 @@ from meshwit.peer.replication.valid_records import History
 SUBMITTED: Final[LogId] = (-1, PeerId(""))
 """Log that holds a job's specification."""
 NUMBER_MAX: Final = 2**63 - 1
-_PIECE_BYTES: Final = COPIED_BYTES_MAX
+_PIECE_BYTES: Final = 32 * 1024
+"""SQLite reads a whole row to compare its key, so larger pieces slow every later write. Smaller ones add rows."""
 _CHECK_BYTES: Final = 16
 _OF_LOG: Final = "job = ? AND epoch = ? AND leader = ?"
 _STAGED: Final = "CREATE TEMP TABLE IF NOT EXISTS staged (entry BLOB)"
@@ -143,7 +144,7 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
         db.execute("INSERT INTO pieces VALUES (?, ?, ?, ?, ?, ?)", (*key, place, piece))
     sizes = [memoryview(buffer).nbytes for buffer in buffers]
     sealed = _sealed(_encode(RecordRow(body, sizes, digest.digest())), *key)
-    if len(sealed) <= _PIECE_BYTES:
+    if len(sealed) <= COPIED_BYTES_MAX:
         db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
     else:
         _insert_large(db, key, sealed)
@@ -293,7 +294,7 @@ def _entries(db: Database, job: str, log: LogId, first: int, stop: int) -> Itera
     rows = db.execute(
         "SELECT number, CASE WHEN length(entry) > ? THEN 0 ELSE entry END FROM entries"
         f" WHERE {_OF_LOG} AND number >= ? AND number < ? ORDER BY number",
-        (_PIECE_BYTES, *key, first, stop),
+        (COPIED_BYTES_MAX, *key, first, stop),
     )
     for expected, (number, short) in enumerate(rows, first):
         sealed = _read_large(db, (*key, expected)) if short == 0 else short
