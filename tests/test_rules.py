@@ -29,6 +29,7 @@ SHARED = {
     "meshwit.events",
     "meshwit.outcome",
     "meshwit.model.activity_warnings",
+    "meshwit.model.lazy_values",
     "meshwit.model.borrowed_work",
     "meshwit.model.delivery",
     "meshwit.model.ids",

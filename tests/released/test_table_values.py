@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from meshwit.model.activity_warnings import collect_warnings
+from meshwit.plugins.tables import Tables, arrow_splitting
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 from tests.released.members import members
@@ -96,6 +98,22 @@ def test_values_stay(seeds: range, tmp_path: Path) -> None:
     assert sum(len(rows) > 500 for rows in old) > len(seeds) / 2
     for new in (read_with(TODAY, seeds), read_with(TODAY, seeds, WITH_ARROW)):
         assert [seed for seed, one, other in zip(seeds, old, new, strict=True) if one != other] == []
+
+
+@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 300), marks=pytest.mark.long)])
+def test_pyarrow_changes_no_value_warning_or_error(seeds: range, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(seed: int) -> str:
+        text, options = generated_table(seed)
+        with collect_warnings() as warnings:
+            try:
+                return repr((Tables().Parse(text, **options), warnings))
+            except ValueError as error:
+                return str(error)
+
+    expected = {seed: read(seed) for seed in seeds}
+    monkeypatch.setattr(arrow_splitting, "CHARS_MIN", 0)
+    monkeypatch.setattr(arrow_splitting, "BLOCK_CHARS", 4000)
+    assert [seed for seed in seeds if read(seed) != expected[seed]] == []
 
 
 @pytest.mark.long
