@@ -115,6 +115,8 @@ def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
             ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
             contestants["parallel"] = partial(run, f"parallel {ssh} sh {program}")
         rows = measure_latencies(contestants, rounds=options.rounds)
+    for row in rows:
+        row["rate"], row["unit"] = RUNS * row["rate"], "runs/s"
     report(f"{RUNS} runs on hosts of speeds {SPEEDS}", rows)
     of_ideal = row_of(rows, "meshwit")["median_s"] / (RUNS * RUN_S / len(SPEEDS))
     assert of_ideal >= 1, "the speeds were not emulated"
