@@ -85,9 +85,11 @@ def detached_map(_: Peers) -> None:
 
 def cancelled_map(_: Peers) -> None:
     executor = meshwit.Executor()
-    futures = [executor.submit(time.sleep, 0.2) for _ in range(10 * ITEMS)]
-    futures[0].result(PATIENCE_S)
-    executor.shutdown(cancel_futures=True)
+    try:
+        futures = [executor.submit(time.sleep, 0.2) for _ in range(10 * ITEMS)]
+        futures[0].result(PATIENCE_S)
+    finally:
+        executor.shutdown(cancel_futures=True)
     expect(futures[-1].cancelled(), True)
 
 
