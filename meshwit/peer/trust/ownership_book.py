@@ -23,6 +23,7 @@ from meshwit.peer.trust.keys import Entropy
 from meshwit.peer.trust.persons import (
     KNOWN_MAX,
     LEFT_MAX,
+    LISTED_MIN,
     NOBODY,
     OFFERS_MAX,
     PersonClaim,
@@ -82,7 +83,7 @@ class PersonBook:
     @property
     def own(self) -> PersonClaim:
         """The claim of this device, to be published."""
-        known = [peer for peer in self._claims if self.is_own(peer)]  # a leader that has just linked comes last
+        known = self.list_own()  # a leader that has just linked comes last
         offers = {peer: offer for peer, offer in self._own.offers.items() if peer not in known}
         return msgspec.structs.replace(self._own, known=tuple(sorted(known[-KNOWN_MAX:])), offers=offers)
 
@@ -111,7 +112,24 @@ class PersonBook:
 
     def knows_me(self, peer: PeerId) -> bool:
         """True if a device has the same owner as this one and acknowledges it."""
-        return peer == self.me or (self.is_own(peer) and self.me in self._claims[peer].known)
+        if peer == self.me or not self.is_own(peer):
+            return peer == self.me
+        return _is_abridged(self._claims[peer]) or self.me in self._claims[peer].known
+
+    def list_own(self) -> list[PeerId]:
+        """The owner's other devices."""
+        return list(filter(self.is_own, self._claims))
+
+    def renew(self, published: PersonClaim) -> PersonClaim:
+        """The claim to publish, which is the `published` one if that is still sufficient."""
+        claim = msgspec.structs.replace(self.own, may_omit=bool(self._own.person))
+        is_sufficient = (
+            _is_abridged(published)
+            and msgspec.structs.replace(claim, known=published.known) == published
+            and all(peer not in self._claims or self.is_own(peer) for peer in published.known)
+            and all(self._claims[peer].may_omit for peer in set(claim.known).difference(published.known))
+        )
+        return published if is_sufficient else claim
 
     def names(self) -> dict[PeerId, str]:
         """The owner's name for each owned device. Duplicate names include the owner's id, except for this device's
@@ -143,8 +161,8 @@ class PersonBook:
             return ""
         before = self._claims.get(peer, NOBODY)
         claim = _without_lists(before) if claim is None else claim
-        fault = claim_error(claim, self.mesh, peer, self._verify)
-        if fault:
+        is_verified = _without_lists(claim) == _without_lists(before)
+        if not is_verified and (fault := claim_error(claim, self.mesh, peer, self._verify)):
             return fault
         if before.person != claim.person:
             if self.is_own(peer):
@@ -155,7 +173,7 @@ class PersonBook:
             self._note_left(claim.left)
             if self._own.vouchers and not self._is_valid_claim(self.me, self._own):
                 self.release(now)
-        others = [each for each in self._claims if not self.is_own(each)]
+        others = [each for each in self._claims if not self.is_own(each)] if len(self._claims) > CLAIMS_MAX else []
         for each in others[: max(0, len(self._claims) - CLAIMS_MAX)]:
             del self._claims[each]
             self._since.pop(each, None)
@@ -226,7 +244,8 @@ class PersonBook:
         self._note(now)
 
     def _offers(self) -> dict[PeerId, PersonClaim]:
-        claims = {peer: self.stated_by(peer) for peer in self._claims if not self.is_own(peer)}
+        offering = [peer for peer, claim in self._claims.items() if self.me in claim.offers]
+        claims = {peer: self.stated_by(peer) for peer in offering if not self.is_own(peer)}
         return {peer: claim for peer, claim in claims.items() if self.me in claim.offers}
 
     def _note(self, now: float) -> None:
@@ -241,6 +260,8 @@ class PersonBook:
     def _is_valid_claim(self, peer: PeerId, claim: PersonClaim) -> bool:
         """True if no vouching device in a claim was expelled, or a later device in it was known before the
         expulsion."""
+        if not self._expelled and not self._own.left:
+            return True
         return peer not in self._expelled and all(
             any(self._was_known(later, claim.person, ended) for later in claim.devices[index + 1 :])
             for index, voucher in enumerate(claim.vouchers)
@@ -271,9 +292,13 @@ class PersonBook:
         return claim.person == person and peer in self._since and self._since[peer] <= before
 
 
+def _is_abridged(claim: PersonClaim) -> bool:
+    return claim.may_omit and len(claim.known) >= LISTED_MIN
+
+
 def _weight(claim: PersonClaim) -> tuple[int, bytes]:
     return len(claim.known), claim.person
 
 
 def _without_lists(claim: PersonClaim) -> PersonClaim:
-    return msgspec.structs.replace(claim, known=(), offers={}, left={})
+    return msgspec.structs.replace(claim, known=(), offers={}, left={}, may_omit=False)

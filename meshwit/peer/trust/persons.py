@@ -24,6 +24,8 @@ from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
 TOPIC: Final = "person"
 KNOWN_MAX: Final = 256
 """Maximum number of an owner's devices listed in a claim."""
+LISTED_MIN: Final = 8
+"""Beyond this, a claim with `may_omit` is not renewed for a new device. That would cost every pair a message."""
 OFFERS_MAX: Final = 16
 LEFT_MAX: Final = 64
 """Maximum number of released devices listed in a claim; the latest are kept."""
@@ -61,6 +63,7 @@ class PersonClaim(msgspec.Struct, frozen=True):
         known: the owner's other known devices, which may run any function here.
         offers: devices claimed for this owner that have not accepted yet.
         left: released devices, with the time; older vouchers for them are void.
+        may_omit: once `known` has `LISTED_MIN` devices, it may lack those whose claims have this flag too.
     """
 
     person: bytes = b""
@@ -69,6 +72,7 @@ class PersonClaim(msgspec.Struct, frozen=True):
     known: tuple[PeerId, ...] = ()
     offers: dict[PeerId, PersonOffer] = {}
     left: dict[PeerId, int] = {}
+    may_omit: bool = False
 
     @property
     def devices(self) -> tuple[PeerId, ...]:

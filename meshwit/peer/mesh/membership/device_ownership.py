@@ -15,6 +15,7 @@ from typing import Final
 from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.control.api import OfferView, PeerError
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.system.delayed_call import DelayedCall
 from meshwit.peer.system.home import account_name
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import expulsion_times
@@ -22,8 +23,11 @@ from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.ownership_book import PersonBook
 from meshwit.peer.trust.ownership_files import load_ownership, load_sibling_owners, save_ownership
-from meshwit.peer.trust.persons import NOBODY, TOPIC, decode_claim, encode_claim, vouch
+from meshwit.peer.trust.persons import NOBODY, OFFERS_MAX, TOPIC, decode_claim, encode_claim, vouch
 
+OFFER_S: Final = 60.0
+"""Time for a new device to accept, before another offer may take the place of its own."""
+INVITED_S: Final = 600.0
 SAVE_AFTER_S: Final = 1.0
 """Delay before a change is written: after a start the claims of all members arrive one by one."""
 
@@ -58,7 +62,9 @@ class PersonKeeper:
         self._book = PersonBook(
             keeper.signer, self._memory, expulsion_times(keeper.membership.expulsions), verify
         )  # fmt: skip
-        self._published = b""
+        self._published = NOBODY
+        self._invited: dict[PeerId, tuple[PeerId, float]] = {}
+        self._retry = DelayedCall(OFFER_S, self._changed)
         self._own: dict[PeerId, bool] = {}
         """The owner's other devices, and whether each knows it."""
         self._offers: frozenset[PeerId] = frozenset()
@@ -79,6 +85,7 @@ class PersonKeeper:
     def close(self) -> None:
         """Save pending changes and stop updating."""
         self._closed = True
+        self._retry.close()
         if self._saving is not None:
             self._save()
 
@@ -121,13 +128,10 @@ class PersonKeeper:
     def take(self, device: PeerId | None) -> str:
         """Declare that a member has the same owner as this device; None claims only this device. Raises PeerError."""
         book = self._book
-        if not book.own.person and (device is None or not book.stated_by(device).person):
-            book.found(account_name(), os.urandom, time.time())
-        if device is not None and not book.is_own(device):
-            try:
-                book.offer(device, time.time())
-            except ValueError as error:
-                raise PeerError(str(error)) from error
+        try:
+            self._offer(device)
+        except ValueError as error:
+            raise PeerError(str(error)) from error
         self._changed()
         if device is None:
             return f"this device is {book.own.name}'s"
@@ -143,9 +147,29 @@ class PersonKeeper:
 
     def admitted(self, device: PeerId, by: PeerId) -> None:
         """Claim a device admitted here, if `by`, one of the owner's devices, invited it as its own."""
-        if self.is_own(by):
-            with suppress(PeerError):  # this device cannot vouch: an older one may
-                self.take(device)
+        self._invited[device] = by, time.time()
+        self._changed()
+
+    def _claim_invited(self) -> None:
+        """When many join at once, this device may not know its owner yet, or its claim may have no room for offers."""
+        now = time.time()
+        for device, (by, admitted_at) in list(self._invited.items()):
+            own = self._book.own
+            if now > admitted_at + INVITED_S or own.left.get(device, 0) > admitted_at:
+                del self._invited[device]
+            elif self.is_own(by) and sum(now < offer.at + OFFER_S for offer in own.offers.values()) < OFFERS_MAX:
+                del self._invited[device]
+                with suppress(ValueError):  # this device cannot vouch: an older one may
+                    self._offer(device)
+        if self._invited:
+            self._retry.request()
+
+    def _offer(self, device: PeerId | None) -> None:
+        book = self._book
+        if not book.own.person and (device is None or not book.stated_by(device).person):
+            book.found(account_name(), os.urandom, time.time())
+        if device is not None and not book.is_own(device):
+            book.offer(device, time.time())
 
     def release(self, device: PeerId | None) -> str:
         """Release ownership of one of the owner's devices; None means this device. Raises PeerError."""
@@ -181,11 +205,11 @@ class PersonKeeper:
         if self._closed:
             return
         self._book.agree(time.time())
+        self._claim_invited()
         self.on_owners()
-        payload = encode_claim(self._book.own)
-        if payload != self._published and (self._published or self._book.own != NOBODY):
-            self._published = payload
-            self._publish(TOPIC, payload)
+        if (claim := self._book.renew(self._published)) != self._published:
+            self._published = claim
+            self._publish(TOPIC, encode_claim(claim))
         memory = self._book.memory
         if memory.own.person != self._memory.own.person:
             self._save()  # its owner decided it
@@ -196,7 +220,7 @@ class PersonKeeper:
             text = f"{self._name_of(device)} says that it and this device have the same owner: run meshwit mine if so"
             self._notify("offered", text)
         self._offers |= offers.keys()
-        before, self._own = self._own, {peer: self._book.knows_me(peer) for peer in self._book.own.known}
+        before, self._own = self._own, {peer: self._book.knows_me(peer) for peer in self._book.list_own()}
         for peer in before.keys() | self._own.keys():
             if before.get(peer) == self._own.get(peer):
                 continue
