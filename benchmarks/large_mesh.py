@@ -29,11 +29,11 @@ PEERS, IDLE_PEERS = 100, 48
 TASKS_PER_PEER, TASK_S = 6, 5
 BUSY_LOOPS = 8
 SETTLE_S, IDLE_S = 45, 20
-COMMAND = "sleep {seconds}; echo {{}} $(readlink /proc/self/ns/net)"
+COMMAND = "sleep {seconds}; echo {{}} $(hostname -I)"
 FUNCTION = """import os, time
 def work(number):
     time.sleep({seconds})
-    return f"{{number}} {{os.readlink('/proc/self/ns/net')}}"
+    return f"{{number}} {{os.getpid()}}"
 """
 SCRIPT = """Job:Sleep() {{
     MapCollection:runs = Grid.ForEach(n in Int.Range(0, {count})) => Program.Run("{command}", n);
@@ -65,7 +65,7 @@ def start_mesh(count: int, code: Path = ROOT) -> Iterator[list[Device]]:
 
 
 class Workloads:
-    """The same tasks for each tool. A task returns its number and its host."""
+    """The same tasks for each tool. A task returns its number, and its address or process id."""
 
     def __init__(self, made: list[Device], tasks_per_peer: int = TASKS_PER_PEER, seconds: float = TASK_S) -> None:
         self.shell, self.count = Shell(made[0].folder.parent / "work", made[0]), tasks_per_peer * len(made)
@@ -76,7 +76,7 @@ class Workloads:
         self.lines = {
             "script": "meshwit run sleep.wit --json",
             "each": f"seq 0 {self.count - 1} | each '{self.command}'",
-            "map": f'python -c "{MAP.format(count=self.count)}"',
+            "map": f'PYTHONSAFEPATH= python -c "{MAP.format(count=self.count)}"',
         }
 
     def run(self, name: str) -> None:
@@ -86,7 +86,7 @@ class Workloads:
         self.check(name, output.splitlines())
 
     def check(self, name: str, lines: list[str]) -> None:
-        numbers, hosts = zip(*map(str.split, lines), strict=True)
+        numbers, hosts = zip(*(line.split(maxsplit=1) for line in lines), strict=True)
         assert sorted(map(int, numbers)) == list(range(self.count)), f"{name} has a wrong result"
         self.hosts_used.setdefault(name, []).append(len(set(hosts)))
 
@@ -101,7 +101,7 @@ class Workloads:
 def busy_loops(count: int = BUSY_LOOPS) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for _ in range(count):
-            loop = subprocess.Popen([sys.executable, "-c", "while True: pass"], start_new_session=True)
+            loop = subprocess.Popen([sys.executable, "-c", "while True: pass"])
             stack.callback(stack.enter_context(loop).kill)
         yield
 

@@ -188,6 +188,7 @@ class Prober:
             return
         member = probe.target
         self._forget(probe)
+        self.state.timers.cancel_next(Due.ASK, probe.seq)
         self.state.awareness = max(0, self.state.awareness - 1)
         if sender == member.id:
             if reliable and not probe.over_link:

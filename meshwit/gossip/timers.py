@@ -57,6 +57,11 @@ class Timers:
         _, _, due, key = heapq.heappop(self._heap)
         return due, key
 
+    def cancel_next(self, due: Due, key: int | str) -> None:
+        """Removes a timer if it is the next one, which saves a wake-up."""
+        if self._heap and self._heap[0][2:] == (due, key):
+            heapq.heappop(self._heap)
+
     def postpone(self, by_s: float) -> None:
         """Delays all timers by the same time."""
         self._heap = [(when + by_s, order, due, key) for when, order, due, key in self._heap]

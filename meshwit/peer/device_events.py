@@ -57,12 +57,8 @@ class DeviceEvents:
         self._host: str | None = None
         self._full: FullDisk | None = None
 
-    def check_clocks(self, others: Mapping[str, float]) -> None:
-        """Distinguish sleep from a clock change (both make the wall clock jump), and report a wrong clock.
-
-        Args:
-            others: each online member's last clock report, by name.
-        """
+    def check_sleep(self) -> None:
+        """Distinguish sleep from a clock change: both make the wall clock jump."""
         (clock, wall), self._looked_at = self._looked_at, (self._clock(), self._wall())
         passed_s = self._looked_at[0] - clock
         if passed_s > SLEPT_S:
@@ -71,6 +67,9 @@ class DeviceEvents:
             was, now = _hour(wall + passed_s), _hour(self._looked_at[1])
             self._happened("clock set", f"the clock of this device was set from {was} to {now}")
 
+    def check_clocks(self, others: Mapping[str, float]) -> None:
+        """Report a wrong clock, given each online member's last clock report by name."""
+        self.check_sleep()
         wrong = self._clocks.look(others, self._looked_at[1], self._looked_at[0])
         self._notices.set_notice("clock", wrong)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import logging
 import time
 from collections.abc import Iterable, Mapping
@@ -24,23 +23,27 @@ from meshwit.peer.engine import JobEngine
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
 from meshwit.peer.mesh.lan.interfaces import Interface, current_interfaces, own_hosts, reachable_addresses
+from meshwit.peer.mesh.lan.network_changes import NetworkChanges
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile
 from meshwit.peer.mesh.saved_state import load_state, save_state
 from meshwit.peer.people.working_hours import WorkingHours
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.trust.profile_marks import UNREACHABLE_FILE
 from meshwit.plugins.packages import ControllerPackage, advertised_version, package_of
 from meshwit.system import SYSTEM
 
 LOOK_EVERY_S: Final = 3.0
 """Load polling interval. Lower costs an idle peer CPU; higher makes the published load staler."""
+IDLE_LOOKS_APART: Final = 3
+"""That interval is this many times as long on a device without work or limits."""
 OWNER_EVERY_S: Final = 0.25
 """Interval for noticing the owner's return, while the device works only because it is idle."""
 ADDRESSES_EVERY_S: Final = 1.0
 """Address polling interval. If higher, work stalls longer after the device moves."""
 
-LOOKS_PER_LOOK_AT_PACKAGES: Final = 5
+PACKAGES_EVERY_S: Final = 15.0
 """Upgrades are rare, and leaders learn of one at the next step anyway, when it is refused."""
 _log = logging.getLogger(__name__)
 
@@ -128,15 +131,27 @@ class DeviceWatch:
 
     async def _watch_load(self) -> None:
         packages = self._engine.registry.packages
-        for look in itertools.count(1):
+        compared_at = time.monotonic()
+        while True:
             self._look_at_load(await asyncio.to_thread(probe_load))  # each system call waits for busy threads
+            self._check_members()
             await self._events.check_disk()
             await self._sleep_until_next_look()
-            if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and refresh_packages(self._own, packages):
+            if time.monotonic() < compared_at + PACKAGES_EVERY_S:
+                continue
+            compared_at = time.monotonic()
+            if refresh_packages(self._own, packages):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
 
     async def _sleep_until_next_look(self) -> None:
         """Sleep, but not past the owner's return or the turn of a minute, at which working hours may end."""
+        if not self._needs_close_watch():
+            was_busy = self._engine.services.busy_jobs
+            for _ in range(IDLE_LOOKS_APART):
+                await next_tick(LOOK_EVERY_S)
+                if was_busy or self._engine.services.busy_jobs or self._needs_close_watch():
+                    break
+            return
         due = time.monotonic() + min(LOOK_EVERY_S, 60.01 - time.time() % 60)
         while self._when == "idle" and not self._is_resting and time.monotonic() + OWNER_EVERY_S < due:
             await asyncio.sleep(OWNER_EVERY_S)
@@ -144,23 +159,34 @@ class DeviceWatch:
                 return
         await asyncio.sleep(due - time.monotonic())
 
+    def _needs_close_watch(self) -> bool:
+        """Whether something depends on the next look although this device has no work."""
+        has_limits = self._when != "always" or self._limits.hours or self._is_resting
+        return bool(has_limits or self._benchmarks.has_requests or self._contact.unlinked())
+
     async def _watch_addresses(self) -> None:
         """Watch addresses, and close links from those that disappear."""
-        before, marker = own_hosts(), self._folder / UNREACHABLE_FILE
-        while True:
-            await asyncio.sleep(ADDRESSES_EVERY_S)
-            interfaces = await asyncio.to_thread(current_interfaces)
-            self._events.check_clocks(self._contact.clocks())
-            self._events.check_network(interfaces)
-            unlinked = self._contact.unlinked()
-            self._events.check_connections(unlinked, self._own.profile.port)
-            with contextlib.suppress(OSError):
-                marker.touch(0o600) if unlinked else marker.unlink(missing_ok=True)
-            if refresh_addresses(self._own, interfaces):
-                self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
-            if (hosts := own_hosts()) != before and hosts:
-                before = hosts
-                self._contact.moved(hosts)
+        before = own_hosts()
+        with contextlib.closing(NetworkChanges()) as changes:
+            while True:
+                await next_tick(ADDRESSES_EVERY_S)
+                self._events.check_sleep()
+                if not changes.poll():
+                    continue
+                interfaces = await asyncio.to_thread(current_interfaces)
+                self._events.check_network(interfaces)
+                if refresh_addresses(self._own, interfaces):
+                    self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
+                if (hosts := own_hosts()) != before and hosts:
+                    before = hosts
+                    self._contact.moved(hosts)
+
+    def _check_members(self) -> None:
+        self._events.check_clocks(self._contact.clocks())
+        unlinked, marker = self._contact.unlinked(), self._folder / UNREACHABLE_FILE
+        self._events.check_connections(unlinked, self._own.profile.port)
+        with contextlib.suppress(OSError):
+            marker.touch(0o600) if unlinked else marker.unlink(missing_ok=True)
 
     def _look_at_load(self, load: DeviceLoad) -> None:
         hours = self._limits.hours or "always"

@@ -26,6 +26,10 @@ class InstallWatch:
         self._compared: list[int] = []
         self._changes = ""
 
+    def is_unchanged(self) -> bool:
+        """True if `look` would find nothing. It reads no file."""
+        return not self._changes and self._compared == [_changed_ns(folder) for folder in sys.path]
+
     def look(self) -> str:
         """Describe what changed: `lottery 0.2.0`; empty if nothing did, or an installer may still be running."""
         now = [_changed_ns(folder) for folder in sys.path]

@@ -41,13 +41,14 @@ from meshwit.peer.peer_parts import Parts
 from meshwit.peer.policy.roles import Right
 from meshwit.peer.rates.activity_rates import RateError
 from meshwit.peer.startup import running_parts
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.trust.certificates import expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.wire.addresses import Address
 from meshwit.system import SYSTEM
-from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, update_state
+from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, staging_folder, update_state
 from meshwit.version import __version__
 
 MEET_EVERY_S: Final = 0.01
@@ -164,8 +165,8 @@ class MeshPeer:
         """Restart when idle if the installed controllers differ from the loaded ones."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while SYSTEM.can_exec:
-            await asyncio.sleep(INSTALLS_EVERY_S)
-            changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
+            await next_tick(INSTALLS_EVERY_S)
+            changes = "" if services.busy_jobs or watch.is_unchanged() else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.count_dependent_jobs():
                 self._restart(parts, folder, f"{changes}: restarting to use it")
                 return
@@ -176,9 +177,10 @@ class MeshPeer:
             parts.device_watch.drain()
             self.end()
         services, quiet_looks = parts.jobs.engine.services, 0
+        staging = str(staging_folder(parts.me))
         while quiet_looks < QUIET_LOOKS:
-            await asyncio.sleep(INSTALLS_EVERY_S)
-            is_due = not services.leader_service.jobs and update_state(parts.me) == WAITING
+            await next_tick(INSTALLS_EVERY_S)
+            is_due = not services.leader_service.jobs and os.path.isdir(staging) and update_state(parts.me) == WAITING
             if is_due:
                 parts.device_watch.drain()
             is_quiet = is_due and all(each.state == "idle" for each in services.worker_service.lanes())

@@ -368,6 +368,10 @@ class OperatingSystem(ABC):
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
         """Close a TCP connection whose data stays unacknowledged for `seconds`. Raises OSError."""
 
+    def open_network_events(self) -> socket.socket | None:
+        """A socket that receives a message when an interface, address or route changes, or None. Raises OSError."""
+        return None
+
     def read_ack_age_s(self, sock: socket.socket) -> float | None:
         """Seconds since the other end of a TCP connection acknowledged anything; None if unknown. Raises OSError."""
         return None

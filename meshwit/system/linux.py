@@ -30,6 +30,8 @@ _desktop = lazy_module("meshwit.system.linux_desktop")
 
 _LAST_ACK_MS: Final = slice(56, 60)
 """Within `struct tcp_info`."""
+_NETWORK_GROUPS: Final = 0x001 | 0x010 | 0x040 | 0x080 | 0x100
+"""Of rtnetlink: links, the addresses, routes and rules of IPv4, and the addresses of IPv6."""
 _MOUNT: Final = Path("/sys/fs/cgroup")
 _TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
 """Excludes ttyS and ttyUSB, which connect machines."""
@@ -165,6 +167,11 @@ class Linux(posix.Posix):
 
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
+
+    def open_network_events(self) -> socket.socket | None:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as events:
+            events.bind((0, _NETWORK_GROUPS))
+            return events.dup()
 
     def read_ack_age_s(self, sock: socket.socket) -> float | None:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_ACK_MS.stop)

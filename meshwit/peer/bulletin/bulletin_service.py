@@ -11,16 +11,18 @@ import contextlib
 import logging
 import sqlite3
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from meshwit.model.ids import PeerId
+from meshwit.model.ids import PeerId, scatter
 from meshwit.model.records import Record, Signer
-from meshwit.peer.bulletin.replica import BulletinMessage, BulletinReplica
+from meshwit.peer.bulletin.replica import BulletinMessage, BulletinReplica, take_turn
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
@@ -54,6 +56,7 @@ class BulletinService:
         self._mesh = mesh
         self._links = links
         self._status = b""
+        self._outdated: dict[PeerId, None] = {}
         self._saving = asyncio.Lock()
         self.replica = BulletinReplica(signer, verify, self._load())
         self.on_status: Callable[[PeerId, bytes], None] = lambda peer, payload: None
@@ -62,9 +65,10 @@ class BulletinService:
     async def run(self) -> None:
         """Relay and store records until cancelled."""
         while True:
-            await asyncio.sleep(TICK_S)
+            await next_tick(TICK_S)
             self.replica.tick(time.time())
-            await self.flush()
+            if self.replica.outbox or self.replica.unsaved:
+                await self.flush()
 
     async def publish(self, topic: str, value: object, expires_at: float = 0) -> None:
         """Publish a record and wait until it is on the disk. Raises PeerError."""
@@ -82,12 +86,17 @@ class BulletinService:
             if len(records) > 0 and await asyncio.to_thread(self._save, records):
                 del self.replica.unsaved[: len(records)]
 
-    def set_status(self, payload: bytes) -> None:
-        """Send this peer's status to all links, if it has changed."""
+    def set_status(self, payload: bytes, urgent: Iterable[PeerId] = ()) -> None:
+        """Send this peer's status to the links that lack it. Call it regularly: in a large mesh they take turns."""
+        links = self._links.links
         if payload != self._status:
             self._status = payload
-            for link in self._links.links.values():
-                self._send_status(link)
+            self._outdated |= dict.fromkeys(sorted(links, key=partial(scatter, self.replica.me)))
+        for peer in (*take_turn(self._outdated, len(links)), *urgent):
+            if peer in self._outdated:
+                del self._outdated[peer]
+                if peer in links:
+                    self._send_status(links[peer])
 
     def link_up(self, link: Link) -> None:
         """Compare records with a new link."""
@@ -102,7 +111,7 @@ class BulletinService:
 
     def _send_status(self, link: Link) -> None:
         if not link.send(Channel.BULLETIN, msgspec.msgpack.encode(PeerStatus(self._status))):
-            self._status = b""  # the link is full: the next status counts as changed
+            self._outdated[link.peer] = None  # the link is full
 
     def _send(self) -> None:
         outbox, self.replica.outbox = self.replica.outbox, []

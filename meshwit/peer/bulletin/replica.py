@@ -11,18 +11,23 @@ link, to all links after a change, and periodically to one link in turn, which r
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from hashlib import blake2b
 from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from meshwit.model.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id, scatter
 from meshwit.model.records import Record, Signer, Verifier, content_topic, record_error, signed_record
 
 BUCKETS: Final = 256
 REPAIR_EVERY_S: Final = 15.0
+FEW_LINKS: Final = 16
+LINKS_PER_TURN: Final = 2
+"""With more than `FEW_LINKS`, news goes to this many links at a time. Most have it from its author or another relay."""
 RECORDS_PER_MESSAGE: Final = 48
 """Even the largest records then fit into one frame."""
 AUTHOR_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -98,6 +103,7 @@ class BulletinReplica:
         self._bytes: Counter[tuple[str, str]] = Counter()
         self._links: list[PeerId] = []
         self._changed: set[int] = set()
+        self._unannounced: dict[PeerId, set[int]] = {}
         self._repaired_at = 0.0
         self._readers: list[tuple[str, Callable[[list[Record]], None]]] = []
         for record in stored:
@@ -141,6 +147,7 @@ class BulletinReplica:
     def unlinked(self, peer: PeerId) -> None:
         """Stop sending to a peer."""
         self._links = [each for each in self._links if each != peer]
+        self._unannounced.pop(peer, None)
 
     def receive(self, peer: PeerId, message: BulletinMessage, now: float) -> None:
         """Handle a linked peer's message."""
@@ -164,9 +171,12 @@ class BulletinReplica:
     def tick(self, now: float) -> None:
         """Announce what was learned since the last call. The interval between calls is the delay per relay."""
         if self._changed:
-            news = BucketDigests({bucket: self._digests[bucket] for bucket in sorted(self._changed)})
-            self.outbox += [(peer, news) for peer in self._links]
+            for peer in sorted(self._links, key=partial(scatter, self.me)):
+                self._unannounced.setdefault(peer, set()).update(self._changed)
             self._changed.clear()
+        for peer in take_turn(self._unannounced, len(self._links)):
+            news = {bucket: self._digests[bucket] for bucket in sorted(self._unannounced.pop(peer))}
+            self.outbox.append((peer, BucketDigests(news)))
         if abs(now - self._repaired_at) >= REPAIR_EVERY_S:
             self._repaired_at = now
             for bucket in self._buckets.values():
@@ -218,6 +228,11 @@ class BulletinReplica:
         for kind, reader in self._readers:
             if found := [each for each in records if _kind_of(each.topic) == kind]:
                 reader(found)
+
+
+def take_turn(waiting: Iterable[PeerId], links: int) -> list[PeerId]:
+    """The waiting peers that get their news now, from a peer with this many links."""
+    return list(itertools.islice(waiting, None if links <= FEW_LINKS else LINKS_PER_TURN))
 
 
 def payload_of(record: Record, form: type[T]) -> T | None:

@@ -5,7 +5,6 @@ Once it is stored there, it continues like any interrupted job.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from typing import Final, NamedTuple
 
@@ -16,6 +15,7 @@ from meshwit.peer.protocol.replication import StandbyRequest
 from meshwit.peer.replication.incoming_records import RecordsRefusedError
 from meshwit.peer.replication.records import encode_spec
 from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.system.ticks import next_tick
 
 ASK_EVERY_S: Final = 3.0
 _ANSWER_S: Final = 120.0
@@ -43,7 +43,7 @@ class HeldJobs:
         """Ask the owner's devices for the awaited jobs, until cancelled."""
         engine = self._engine
         while True:
-            await asyncio.sleep(ASK_EVERY_S)
+            await next_tick(ASK_EVERY_S)
             self.awaited -= self._replication.stored_jobs.specs.keys()
             for job in list(self.awaited):
                 for peer in filter(engine.mesh.is_own, engine.linked_peers()):

@@ -18,6 +18,7 @@ import msgspec
 
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import write_private
 
@@ -83,7 +84,7 @@ class InterruptedJobs:
         try:
             while True:
                 found = await self.look()
-                await asyncio.sleep(LOOK_EVERY_S if found else REST_S)
+                await next_tick(LOOK_EVERY_S if found else REST_S)
         finally:
             offering.cancel()
 

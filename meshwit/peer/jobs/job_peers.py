@@ -46,6 +46,7 @@ class JobPeers:
         self._offered_paths: dict[PeerId, NetworkPath | None] = {}
         self._linked_peers = linked_peers
         self._knows_me = knows_me
+        self._is_steady: dict[PeerId, bool] = {}
         self._instances: dict[PeerId, bytes] = {}
         self._has_survived: dict[PeerId, bool] = {}
 
@@ -74,7 +75,8 @@ class JobPeers:
         """Use a new record of a peer."""
         if topic in (profile.MEMBER, profile.LOAD, profile.SCORE, profile.RATES):
             self._offer(owner)
-            if topic != profile.RATES:
+            was_steady, self._is_steady[owner] = self._is_steady.get(owner), _is_steady(self._roster.load(owner))
+            if topic in (profile.MEMBER, profile.SCORE) or self._is_steady[owner] != was_steady:
                 self._standbys_changed()
 
     def _offer(self, peer: PeerId) -> None:
@@ -127,13 +129,16 @@ class JobPeers:
                 and self._services.policy.may_stand_by(peer)
             ):
                 known = self._roster.known_peer(peer)
-                load = known.load
-                steady = load is None or (not load.resting and load.plugged_in is not False)
+                steady = _is_steady(known.load)
                 apart = own is None or member.device != own.device
-                alike = own is None or _others(member) == _others(own)
+                alike = own is None or member.controllers == own.controllers or _others(member) == _others(own)
                 ranked.append((not apart, not alike, not steady, -known.scores.get("score", 0.0), peer))
         order = spread_over_sites([peer for *_, peer in sorted(ranked)], self._roster.paths)
         self._services.replicated.replication.rank(order)
+
+
+def _is_steady(load: profile.LoadProfile | None) -> bool:
+    return load is None or (not load.resting and load.plugged_in is not False)
 
 
 def _others(member: profile.MemberProfile) -> dict[str, str]:

@@ -126,8 +126,13 @@ class BenchmarkService:
         if now >= self._refresh_look_at and self._idle_looks >= IDLE_LOOKS:
             self._refresh_look_at = now + REFRESH_LOOK_EVERY_S
             self._refresh_look_due = True
-        if self._refresh_look_due or self._asked or self._queue.first() is not None:
+        if self._refresh_look_due or self.has_requests:
             self._woken.set()
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether a measurement waits for this device to be idle."""
+        return bool(self._asked) or self._queue.first() is not None
 
     def need(self, activities: Iterable[str]) -> None:
         """Requests the rates of these activities, for a job of the owner, here and on all other peers."""

@@ -219,8 +219,8 @@ class GossipService:
     def _arm(self) -> None:
         deadline = self.gossip.next_deadline()
         if self._timer is not None:
-            if deadline is not None and self._timer.when() <= deadline:
-                return  # it fires too early at worst, and is then set again
+            if self._timer.when() == deadline:
+                return
             self._timer.cancel()
             self._timer = None
         if deadline is not None and not self._closed:

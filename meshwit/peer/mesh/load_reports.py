@@ -13,6 +13,8 @@ REFRESH_S: Final = 120.0
 """Seconds until an unchanged load is announced again. Lower: traffic in an idle mesh; higher: outdated temperatures."""
 SPACING_S: Final = 1.0
 """Shortest time between two announcements, however much changes."""
+FEW_MEMBERS: Final = 16
+"""A larger mesh as a whole announces one load per `SPACING_S`, apart from devices that begin or end a rest."""
 
 
 class AnnouncedLoad:
@@ -22,9 +24,11 @@ class AnnouncedLoad:
         self._load: LoadProfile | None = None
         self._at = 0.0
 
-    def is_due(self, now: LoadProfile, at: float) -> bool:
+    def is_due(self, now: LoadProfile, at: float, members: int = 0) -> bool:
         """True if the load `now` should be announced at time `at`, in seconds; it then counts as announced."""
         due = should_announce(self._load, now, at - self._at)
+        if self._load is not None and members > FEW_MEMBERS and bool(self._load.resting) == bool(now.resting):
+            due &= at - self._at >= min(REFRESH_S, members * SPACING_S)
         if due:
             self._load, self._at = now, at
         return due

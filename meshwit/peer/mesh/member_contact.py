@@ -25,6 +25,7 @@ from meshwit.gossip.effects import (
 from meshwit.gossip.members import MemberState
 from meshwit.model.ids import PeerId
 from meshwit.model.network_path import NetworkPath
+from meshwit.model.records import Record
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
@@ -42,6 +43,7 @@ from meshwit.peer.network.path_monitor import PathMonitor
 from meshwit.peer.network.remote_links import RemoteLinks
 from meshwit.peer.network.traversal import Traversal
 from meshwit.peer.system.delayed_call import DelayedCall
+from meshwit.peer.trust import persons
 from meshwit.peer.trust.certificates import Chain, decode_chain
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.link import Link
@@ -54,6 +56,8 @@ LATELY_S: Final = 3 * 86_400.0
 """How long an offline member is expected to return."""
 SECOND_DIAL_S: Final = 1.5
 """Of two peers the one with the lower id dials; the other dials only if there is no link after this time."""
+SUPERSEDED_MS: Final = 600_000
+"""A version that is lower by more comes from a device whose clock was set back."""
 REDIALLED_DEAD_MAX: Final = 16
 SETTLE_S: Final = 0.05
 """Wait after a change of members before links are chosen again: changes come in bursts."""
@@ -159,6 +163,7 @@ class MemberContact:
         self.on_temporary_gone: Callable[[PeerId], None] = lambda _: None
         self._forgotten: list[tuple[str, str, float]] = []
         self._notify = tell
+        self._claim_versions: dict[PeerId, int] = {}
         self._listener: ContactListener
 
     def begin(self, listener: ContactListener, member: MemberProfile) -> None:
@@ -252,7 +257,8 @@ class MemberContact:
 
     def unlinked(self) -> list[str]:
         """Names of the members that are alive, but to which there has been no link for a while."""
-        alive = (member.id for member in self.gossip_service.gossip.alive())
+        members = self.gossip_service.gossip.members
+        alive = (peer for peer in self._unlinked_at if peer in members and members[peer].present)
         return [self.roster.name(peer) for peer in alive if self.unlinked_s(peer) >= UNLINKED_AFTER_S]
 
     def unlinked_s(self, peer: PeerId) -> float:
@@ -271,6 +277,7 @@ class MemberContact:
         if (member := self.roster.member(peer)) and profile.ENDS_AT in member.capabilities:
             self.on_temporary_gone(peer)
         self.book.forget(peer)
+        self._claim_versions.pop(peer, None)
         self._book_file.changed()
         self.gossip_service.run(lambda gossip, now: gossip.forget(peer, now))
         self.roster.forget(peer)
@@ -294,7 +301,7 @@ class MemberContact:
         """Stores the present load, and announces it to others if it affects their decisions."""
         payload = profile.encode(load)
         self._learn(self.me, profile.LOAD, payload)
-        if self._announced_load.is_due(load, now):
+        if self._announced_load.is_due(load, now, len(self.gossip_service.gossip.members)):
             self.gossip_service.publish(profile.LOAD, payload)
 
     def _learn(self, owner: PeerId, topic: str, payload: bytes) -> None:
@@ -365,7 +372,8 @@ class MemberContact:
     def _member_event(self, event: MemberEvent) -> None:
         match event:
             case RecordChanged(record=record):
-                self._record_changed(record.owner, record.topic, record.payload)
+                if not self._is_superseded(record):
+                    self._record_changed(record.owner, record.topic, record.payload)
                 return
             case MemberForgotten(peer=peer):
                 self.roster.forget(peer)
@@ -381,6 +389,18 @@ class MemberContact:
                     self._unlinked_at[peer] = self._loop.time()
         self._listener.member_event(event)
         self._neighbour_links.members_changed()
+
+    def _is_superseded(self, record: Record) -> bool:
+        """Gossip forgets the records of a member that seems dead, and may then accept an older one.
+
+        It soon corrects that, but a claim from before a device had an owner would end its ownership for good.
+        """
+        if record.topic != persons.TOPIC:
+            return False
+        if 0 < self._claim_versions.get(record.owner, 0) - record.version < SUPERSEDED_MS:
+            return True
+        self._claim_versions[record.owner] = record.version
+        return False
 
     def _record_changed(self, owner: PeerId, topic: str, payload: bytes) -> None:
         if topic == profile.FORGOTTEN:

@@ -16,6 +16,7 @@ from meshwit.peer.mesh.address_book import AddressBook, Meeting
 from meshwit.peer.network.path_choice import anchor_pause_s, choose_anchors
 from meshwit.peer.network.reply_codes import REPLY_S, ReplyCode, meeting_ports
 from meshwit.peer.network.traversal import Spawn
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.wire.links import LinkError, Links
 
 CHECK_EVERY_S: Final = 1.0
@@ -70,7 +71,7 @@ class RemoteMembers:
                 if peer not in self._meeting and self._is_expected(peer, meeting):
                     self._meeting.add(peer)
                     self._spawn(self._meet(peer, meeting))
-            await asyncio.sleep(CHECK_EVERY_S)
+            await next_tick(CHECK_EVERY_S)
 
     async def _dial_anchor(self, peer: PeerId) -> None:
         since, dialled_at = self._loop.time(), float("-inf")

@@ -25,6 +25,7 @@ from meshwit.peer.people.mesh_policy import MeshPolicy
 from meshwit.peer.people.people_service import PeopleService
 from meshwit.peer.policy.roles import Right
 from meshwit.peer.queue.queued_jobs import QueuedJobs
+from meshwit.peer.system.ticks import next_tick
 
 CHECK_EVERY_S: Final = 2.0
 CANCEL_S: Final = 3.0
@@ -62,7 +63,7 @@ class PeopleRemoval:
             for job in list(leaders.jobs):
                 if job.ticket is not None and self._policy.is_expelled(PeerId(job.ticket.device)):
                     leaders.cancel(job)
-            await asyncio.sleep(CHECK_EVERY_S)
+            await next_tick(CHECK_EVERY_S)
 
     async def _remove_guest(self, links: Sequence[GuestLink]) -> str:
         if not all(self._people.links.may_revoke(self._me, link) for link in links):

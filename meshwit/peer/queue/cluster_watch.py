@@ -12,6 +12,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.queue.cluster_nodes import ClusterNode, cluster_nodes
+from meshwit.peer.system.ticks import next_tick
 
 READ_EVERY_S: Final = 3.0
 
@@ -19,12 +20,14 @@ READ_EVERY_S: Final = 3.0
 async def watch_clusters(profile: Path, leaders: LeaderService) -> None:
     """Keep this device's `WorkerPeer.clusters` current, until cancelled."""
     known: dict[str, ClusterNode] = {}
+    clusters_folder = profile / "clusters"
     while True:
-        if (nodes := await asyncio.to_thread(cluster_nodes, profile)) != known:
+        nodes = await asyncio.to_thread(cluster_nodes, profile) if clusters_folder.exists() else {}
+        if nodes != known:
             known = nodes
             clusters = tuple(
                 WorkerPeer(PeerId(f"cluster:{name}"), name, 0, node.capabilities, node.controllers, own=True)
                 for name, node in nodes.items()
             )
             leaders.worker_changed(msgspec.structs.replace(leaders.workers[leaders.me], clusters=clusters))
-        await asyncio.sleep(READ_EVERY_S)
+        await next_tick(READ_EVERY_S)

@@ -36,6 +36,7 @@ from meshwit.peer.queue.waiting import queue_position, with_waiting
 from meshwit.peer.queue.work_monitor import WorkMonitor
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.safety import Safety
+from meshwit.peer.system.ticks import next_tick
 
 EXPLAIN_EVERY_S: Final = 3.0
 """Interval at which followers of a waiting job may get a new reason. Each time costs a request to every link."""
@@ -218,7 +219,7 @@ class QueuedJobs(JobRequests):
         reported: dict[str, str] = {}
         leaders = self.engine.leader_service
         while True:
-            await asyncio.sleep(EXPLAIN_EVERY_S)
+            await next_tick(EXPLAIN_EVERY_S)
             tasks = self.monitor.tasks_by_job()
             followed = (job for job in leaders.jobs if tasks and job.is_replicated and job.feed.watched)
             idle = {job.id: job for job in followed if not (tasks[job.id] or job.waiting) and leaders.has_tasks(job)}
@@ -234,7 +235,7 @@ class QueuedJobs(JobRequests):
         asking: dict[RunningJob, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
-                await asyncio.sleep(EXPLAIN_EVERY_S)
+                await next_tick(EXPLAIN_EVERY_S)
                 asking, tasks = (
                     {job: each for job, each in asking.items() if not each.done()},
                     self.monitor.tasks_by_job(),

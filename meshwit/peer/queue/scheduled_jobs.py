@@ -32,6 +32,7 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.queue.start_times import StartTimes, parse_start_times
 from meshwit.peer.queue.timetable import LATE_S, HoldPlan, JobPlan, ReleasePlan, StartRun, Timetable, derived_id
 from meshwit.peer.replication.records import JobSpec
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.system.time_zone import local_zone
 
 TICK_S: Final = 1.0
@@ -140,7 +141,7 @@ class ScheduledJobs:
                 return "no other device stores it: it starts only while this device is on"
             if time.monotonic() > deadline:
                 return "its files are still being sent: keep this device on until `meshwit queue` names another one"
-            await asyncio.sleep(TICK_S / 10)
+            await next_tick(TICK_S / 10)
         return "it has started"
 
     async def describe_sending(self, job: str) -> SendingView:
@@ -229,7 +230,7 @@ class ScheduledJobs:
                     self._observe(name)
                 for effect in self.timetable.tick(time.time(), self._online()):
                     tasks.create_task(self._perform(effect))
-                await asyncio.sleep(TICK_S)
+                await next_tick(TICK_S)
 
     async def _clean_up(self) -> None:
         while True:

@@ -16,10 +16,12 @@ import msgspec
 from meshwit.bench.cores import usable_cores
 from meshwit.model.ids import PeerId
 from meshwit.peer.bulletin.bulletin_service import BulletinService
+from meshwit.peer.bulletin.replica import FEW_LINKS
 from meshwit.peer.control.views import UsageQuery, UsageRow
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.people import usage
 from meshwit.peer.policy.roles import Right
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.worker.usage_meter import UsageMeter
 
 REPORT_EVERY_S: Final = 1.0
@@ -27,6 +29,8 @@ LIMITED_REPORT_EVERY_S: Final = 0.25
 """The interval while a person with a slot limit has work here. Their tasks start two reports after they arrive."""
 PUBLISH_EVERY_S: Final = 30.0
 """A device that crashes loses at most this much usage. It also publishes when it becomes idle."""
+LARGE_PUBLISH_EVERY_S: Final = 300.0
+"""In a large mesh. Every member verifies and stores every record."""
 _ID_CHARS_MAX: Final = 64
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 
@@ -60,7 +64,7 @@ class WorkMonitor:
 
     def tasks_by_job(self) -> Counter[str]:
         """The running tasks of each job in the mesh."""
-        return sum(map(Counter, self.tasks.values()), Counter[str]())
+        return sum(map(Counter, filter(None, self.tasks.values())), Counter[str]())
 
     async def usage(self, asked: UsageQuery) -> list[UsageRow]:
         """Device hours by person, job, day or device. A guest gets only their own."""
@@ -74,10 +78,13 @@ class WorkMonitor:
         published_at = time.monotonic()
         try:
             while True:
-                await asyncio.sleep(LIMITED_REPORT_EVERY_S if self._limits.demands else REPORT_EVERY_S)
+                await next_tick(LIMITED_REPORT_EVERY_S if self._limits.demands else REPORT_EVERY_S)
                 tasks = self.tasks[self._engine.me] = self._account()
-                self._bulletin.set_status(msgspec.msgpack.encode(WorkStatus(tasks, self._limits.report())))
-                if not tasks or time.monotonic() - published_at >= PUBLISH_EVERY_S:
+                status, links = WorkStatus(tasks, self._limits.report()), self._engine.linked_peers()
+                urgent = links if status.demands else self._engine.services.worker_service.host.leaders()
+                self._bulletin.set_status(msgspec.msgpack.encode(status), urgent)
+                pause_s = LARGE_PUBLISH_EVERY_S if len(links) > FEW_LINKS else PUBLISH_EVERY_S if tasks else 0.0
+                if time.monotonic() - published_at >= pause_s:
                     published_at = time.monotonic()
                     self._publish()
         finally:

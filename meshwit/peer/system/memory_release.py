@@ -12,6 +12,7 @@ from typing import Final
 
 import psutil
 
+from meshwit.peer.system.ticks import next_tick
 from meshwit.system import SYSTEM
 
 CHECK_S: Final = 5.0
@@ -25,7 +26,7 @@ async def release_memory(is_busy: Callable[[], bool]) -> None:
     process = psutil.Process()
     before, left = process.memory_info().rss, 0
     while True:
-        await asyncio.sleep(CHECK_S)
+        await next_tick(CHECK_S)
         if is_busy():
             continue
         if process.memory_info().rss > before + GROWN_BYTES:

@@ -9,6 +9,7 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
+from meshwit.peer.system.ticks import next_tick
 from meshwit.system import SYSTEM
 
 VARIABLE: Final = "MESHWIT_STAY_AWAKE"
@@ -33,7 +34,7 @@ async def _watch(has_work: Callable[[], bool], every_s: float) -> None:
     release.set()
     try:
         while os.environ.get(VARIABLE) != "off":
-            await asyncio.sleep(every_s)
+            await next_tick(every_s)
             quiet_looks = 0 if has_work() else quiet_looks + 1
             if quiet_looks >= QUIET_LOOKS_MAX or (await asyncio.to_thread(SYSTEM.power)).plugged_in is False:
                 release.set()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 Address: TypeAlias = tuple[str, int]
@@ -85,6 +86,7 @@ def is_neighbour(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress
     return is_unrouted(host) or (is_inside(host, networks) and (":" in host or is_private(host)))
 
 
+@lru_cache(maxsize=4096)
 def _host(text: str) -> str:
     if not 0 < len(text) <= HOST_LENGTH_MAX or not text.isprintable() or any(c in text for c in " []/@"):
         raise ValueError(f"{text[:80]!r} is not a host")

@@ -15,6 +15,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from meshwit.model.ids import PeerId
@@ -39,6 +40,9 @@ FORGED_PER_HOST_S: Final = 50.0
 """Undecryptable datagrams allowed per host per second; the burst is four times that. Beyond it, all of the host's
 datagrams are dropped unread. Too low: a member sharing an attacker's address is cut off sooner."""
 _BUFFER_BYTES: Final = 4 * 1024 * 1024
+
+
+_parse_host: Final = lru_cache(maxsize=4096)(ipaddress.ip_address)
 
 
 class Datagrams:
@@ -98,7 +102,7 @@ class Datagrams:
             return False
         sealed = self._sealer.seal(kind, payload)
         try:
-            ipaddress.ip_address(address[0])  # the socket would resolve a name, and block the loop
+            _parse_host(address[0])  # the socket would resolve a name, and block the loop
             transport.sendto(sealed, socket_address(address)[1])
         except (OSError, ValueError, TypeError):
             self.rejected["unsendable"] += 1

@@ -25,7 +25,9 @@ from meshwit.peer.mesh.lan.interfaces import (
     reachable_addresses,
 )
 from meshwit.peer.mesh.lan.mdns_responder import Family, Responder, check_group_join
+from meshwit.peer.mesh.lan.network_changes import NetworkChanges
 from meshwit.peer.mesh.lan.sightings import Sighting, Sightings
+from meshwit.peer.system.ticks import next_tick
 
 MULTICAST_VARIABLE: Final = "MESHWIT_MULTICAST"
 """`off` turns mDNS off. Peers are then found only by `--peer`, invites and the address book."""
@@ -121,11 +123,16 @@ class Discovery:
 
     async def _watch(self) -> None:
         """Checks the interfaces every few seconds, and starts again when they have changed."""
+        with contextlib.closing(NetworkChanges()) as changes:
+            await self._follow_interfaces(changes)
+
+    async def _follow_interfaces(self, changes: NetworkChanges) -> None:
         current: _View | None = None
         opened_at = asked_at = -TRY_AGAIN_S
         looked_at = time.time()
         while True:
-            view = await asyncio.to_thread(_view, self._survey)
+            is_outdated = changes.poll() or self._survey is not current_interfaces
+            view = await asyncio.to_thread(_view, self._survey) if current is None or is_outdated else current
             now, before, looked_at = time.monotonic(), looked_at, time.time()
             slept = looked_at - before > LOOK_EVERY_S + SLEPT_S
             failed = self._failed and now - opened_at >= TRY_AGAIN_S
@@ -138,7 +145,7 @@ class Discovery:
                 for each in self._responders:
                     each.ask()
             self._opened.set()
-            await asyncio.sleep(LOOK_EVERY_S)
+            await next_tick(LOOK_EVERY_S)
 
     async def _begin(self, view: _View) -> None:
         await self._let_go()

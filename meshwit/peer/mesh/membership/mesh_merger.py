@@ -11,6 +11,7 @@ from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.merge_decision import GATHER_S, NearbyMeshes
 from meshwit.peer.mesh.membership.mesh_search import enter_open_mesh
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.wire.addresses import address_text
 from meshwit.peer.wire.links import Links
@@ -75,7 +76,7 @@ class MeshMerger:
         while True:
             self._consider()
             new = bool(self._nearby.sightings) and self._is_new()
-            await asyncio.sleep(LOOK_NEW_EVERY_S if new else LOOK_EVERY_S)
+            await next_tick(LOOK_NEW_EVERY_S if new else LOOK_EVERY_S)
 
     def close(self) -> None:
         """Stop merging."""
