@@ -1,6 +1,7 @@
 """Many real peers on one machine: `python -m benchmarks.large_mesh [NAME]`, on Linux as root, with 20 GB of memory.
 
 Each peer has a network namespace and one slot, and tasks only sleep. `--workers` sets the number of peers.
+Multicast is blocked, as in most clusters: otherwise this machine would process every mDNS answer once per peer.
 """
 
 from __future__ import annotations
@@ -45,21 +46,22 @@ with distributed.Client('{address}') as client:
 
 
 @contextlib.contextmanager
-def start_mesh(count: int, code: Path = ROOT) -> Iterator[list[Device]]:
-    """Devices of one owner. Only the first sees the folder of `Workloads`."""
-    with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (_, made):
+def start_mesh(count: int, *options: str, code: Path = ROOT) -> Iterator[list[Device]]:
+    """Devices that join by a token with these options. Only the first sees the folder of `Workloads`."""
+    with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (lab, made):
         (work := Path(base, "work")).mkdir()
         for device in made:
             device.variables |= environment(code) | FILE_MEANS | {"PATH": PATH}
+            lab.block_multicast(device.host.index)
         made[0].up("--new", "--slots", "1")
         made[0].wait_until_up()
-        token = made[0].tell("invite", "--token", "--mine").strip()
+        token = made[0].tell("invite", "--token", *options).strip()
         for number, device in enumerate(made[1:]):
             device.hidden = work
-            device.up("--invite", token, "--mine", "--slots", "1")
-            made[max(0, number - 1)].wait_until_up()
+            device.up("--invite", token, *options, "--slots", "1")
+            wait_for(lambda earlier=made[number]: " alive" in earlier.said(), "a start", patience_s=300)
         wait_for(
-            lambda: sum(peer["own"] or peer["me"] for peer in made[0].get("peers")) == count, "all", patience_s=300
+            lambda: sum(peer["own"] or not options for peer in made[0].get("peers")) == count, "all", patience_s=300
         )
         yield made
 
@@ -119,7 +121,7 @@ def kill_leader_and_others(made: list[Device], work: Workloads) -> None:
 
 def jobs(options: argparse.Namespace) -> list[Verdict]:
     """Undisturbed, beside busy loops, and with killed peers. A wrong result raises."""
-    with start_mesh(options.workers or PEERS) as made:
+    with start_mesh(options.workers or PEERS, "--mine") as made:
         verdicts = (work := Workloads(made)).compare(options.rounds)
         with busy_loops():
             for name in work.lines:
@@ -164,7 +166,7 @@ def idle(options: argparse.Namespace) -> list[Verdict]:
     count = options.workers or IDLE_PEERS
     with tempfile.TemporaryDirectory() as folder:
         released = Release(FOLDER / "016adeb").unpack(Path(folder, "code"))
-        with start_mesh(count, released) as old, start_mesh(count) as new:
+        with start_mesh(count, code=released) as old, start_mesh(count) as new:
             time.sleep(SETTLE_S)
             rounds = [(measure_idle_share(new), measure_idle_share(old)) for _ in range(options.rounds)]
     now, before = map(statistics.median, zip(*rounds, strict=True))

@@ -34,6 +34,9 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
         retransmit: each peer sends an item of news `ceil(retransmit * (1 + log10(members + 1)))` times. Too low leaves
             news to the anti-entropy (of c transmissions a share of e^-c is missed); too high repeats known news.
         gossip_period_s: between two pushes, while there is news.
+        push_burst: pushes at that rate, after a quiet time. Too low delays a single death or arrival.
+        push_pause_s: between further pushes; longer on a slow peer. Too low: many arrivals or suspicions overload
+            peers, which causes more suspicions.
         fanout: peers that each push goes to.
         gossip_bytes_per_s: limit for pushed news, without the news on probes. Too low delays news in a large mesh.
         strangers_per_s: deaths of peers out of view that are passed on per second. Too low: peers that have them in
@@ -71,6 +74,8 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     stall_s: float = 0.3
     retransmit: float = 3.0
     gossip_period_s: float = 0.2
+    push_burst: int = 15
+    push_pause_s: float = 1.0
     fanout: int = 3
     gossip_bytes_per_s: float = 8192.0
     strangers_per_s: float = 4.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final, TypeAlias
 
 from meshwit.gossip.members import KnownMember
@@ -17,6 +18,8 @@ Digests: TypeAlias = tuple[bytes, bytes]
 """Digests of the records held of a member, and of the shared records."""
 QUIET_TRANSMITS: Final = 2
 """Transmissions of an item that only travels on probes, in a small mesh."""
+FEW_MEMBERS: Final = 16
+"""With more, pushes are paced."""
 FRAME_BYTES_MAX: Final = 128 * 1024
 """Approximate size of the news in one reliable message; a frame may have twice as much."""
 
@@ -28,6 +31,7 @@ class Outbox:
         self.state = state
         self._room = state.config.datagram_bytes_max - HEAD_BYTES
         self._pushing = False
+        self._paced_at = -math.inf
         self._budget = 0.0
         self._budget_at = 0.0
 
@@ -88,7 +92,7 @@ class Outbox:
         """Starts pushing: now, and again until all urgent news has been sent often enough."""
         if not self._pushing:
             self._pushing = True
-            self.state.timers.at(now, Due.PUSH)
+            self.state.timers.at(max(now, self._paced_at), Due.PUSH)
 
     def push(self, now: float) -> None:
         """Sends news to some members."""
@@ -96,6 +100,9 @@ class Outbox:
         self._pushing = False
         since_s, self._budget_at = now - self._budget_at, now
         self._budget = min(config.gossip_bytes_per_s, self._budget + since_s * config.gossip_bytes_per_s)
+        if len(state.table) > FEW_MEMBERS:
+            pause_s = config.push_pause_s * state.patience
+            self._paced_at = max(self._paced_at, now - config.push_burst * config.push_pause_s) + pause_s
         for peer in state.table.present.draw(state.rng, config.fanout):
             if self._budget <= 0:
                 break
@@ -105,7 +112,7 @@ class Outbox:
                 self._budget -= picked.bytes + HEAD_BYTES
         if state.rumors.pushed and len(state.table):
             self._pushing = True
-            state.timers.at(now + config.gossip_period_s, Due.PUSH)
+            state.timers.at(max(now + config.gossip_period_s, self._paced_at), Due.PUSH)
 
     # --- larger messages -------------------------------------------------------------------------------------------
 

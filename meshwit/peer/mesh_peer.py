@@ -59,6 +59,8 @@ LEAVE_AFTER_S: Final = 0.5
 QUIET_LOOKS: Final = 3
 """Checks without a task before an update, so that leaders can fetch the last results."""
 INSTALLS_EVERY_S: Final = 1.0
+FIRST_SIGN_EVERY_S: Final = 3.0
+"""Replaces it until there is a sign of an installation or update."""
 """Polling interval for package folders; a check takes microseconds."""
 AWAY_SHOWN_S: Final = 60 * 86_400.0
 """Time for which a member that is away stays in the list of peers."""
@@ -165,8 +167,10 @@ class MeshPeer:
         """Restart when idle if the installed controllers differ from the loaded ones."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while SYSTEM.can_exec:
+            while watch.is_unchanged():
+                await next_tick(FIRST_SIGN_EVERY_S)
             await next_tick(INSTALLS_EVERY_S)
-            changes = "" if services.busy_jobs or watch.is_unchanged() else await asyncio.to_thread(watch.look)
+            changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.count_dependent_jobs():
                 self._restart(parts, folder, f"{changes}: restarting to use it")
                 return
@@ -178,9 +182,11 @@ class MeshPeer:
             self.end()
         services, quiet_looks = parts.jobs.engine.services, 0
         staging = str(staging_folder(parts.me))
+        while not os.path.isdir(staging):
+            await next_tick(FIRST_SIGN_EVERY_S)
         while quiet_looks < QUIET_LOOKS:
             await next_tick(INSTALLS_EVERY_S)
-            is_due = not services.leader_service.jobs and os.path.isdir(staging) and update_state(parts.me) == WAITING
+            is_due = not services.leader_service.jobs and update_state(parts.me) == WAITING
             if is_due:
                 parts.device_watch.drain()
             is_quiet = is_due and all(each.state == "idle" for each in services.worker_service.lanes())

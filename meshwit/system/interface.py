@@ -195,6 +195,8 @@ class OperatingSystem(ABC):
 
     def descendants(self, pid: int) -> list[psutil.Process]:
         """All processes below a running one."""
+        if self.lists_children and not self.children(pid):  # saves a search through all processes
+            return []
         try:
             return psutil.Process(pid).children(recursive=True)
         except psutil.Error:

@@ -37,7 +37,7 @@ from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file, read_
 from meshwit.peer.blobs.settings import BlobSettings
 from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.store import EVICT_EVERY_S, BlobStore
-from meshwit.peer.blobs.transfers import TICK_S, BlobTransfers
+from meshwit.peer.blobs.transfers import BlobTransfers
 
 THREADS: Final = 3
 """For files and hashes: while one hashes a large file, two remain for chunks."""
@@ -287,8 +287,11 @@ class BlobService:
                     self._misbehaved(peer, why)
                 case _:
                     assert_never(effect)
-        if self._timer is None and not self._core.idle and not self._closed:
-            self._timer = self._loop.call_later(TICK_S, self._tick)
+        due = self._loop.time() + self._core.tick_s
+        if (self._timer is None or due < self._timer.when()) and not self._core.idle and not self._closed:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = self._loop.call_at(due, self._tick)
 
     def _tick(self) -> None:
         self._timer = None

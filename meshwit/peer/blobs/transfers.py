@@ -56,6 +56,7 @@ else:
     np = lazy_module("numpy")
 
 TICK_S: Final = 0.1
+QUIET_TICK_S: Final = 2.0
 LOOK_UP_ANSWER_S: Final = 1.0
 """A peer that waits for the hashes of a large blob gets an interim answer after this time, before it takes us for
 silent."""
@@ -151,6 +152,11 @@ class BlobTransfers:
     def forget(self, hash: bytes) -> None:
         """Note that the blob is no longer in the store."""
         self._held.pop(hash, None)
+
+    @property
+    def tick_s(self) -> float:
+        """The interval for `tick` at present."""
+        return TICK_S if self._fetches or self._looking or self._uploads.is_sending else QUIET_TICK_S
 
     @property
     def idle(self) -> bool:
@@ -264,7 +270,7 @@ class BlobTransfers:
         return out
 
     def tick(self, now: float) -> list[Effect]:
-        """Time has passed; call it every `TICK_S` unless `idle`."""
+        """Time has passed; call it every `tick_s` unless `idle`."""
         out: list[Effect] = []
         self._uploads.tick(now, out)
         for hash, waiting in self._looking.items():

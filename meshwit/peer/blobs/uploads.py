@@ -185,6 +185,11 @@ class Uploads:
         self.serve(out)
 
     @property
+    def is_sending(self) -> bool:
+        """False if `tick` can only forget followers."""
+        return bool(self._slots or self._queues or self._active)
+
+    @property
     def idle(self) -> bool:
         """True if `tick` has nothing to do."""
-        return not self._slots and not self._queues and not self._followers and not self._active
+        return not self.is_sending and not self._followers

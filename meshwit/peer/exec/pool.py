@@ -45,7 +45,7 @@ from meshwit.peer.exec.messages import (
 )
 from meshwit.peer.exec.open_batches import OpenBatch, OpenBatches
 from meshwit.peer.exec.outbox import WorkerOutbox
-from meshwit.peer.exec.pool_core import PoolCore
+from meshwit.peer.exec.pool_core import POLL_S, PoolCore
 from meshwit.peer.exec.pool_deaths import KILLS_MAX, Death
 from meshwit.peer.exec.pool_ledger import RunRecord, Verdict
 from meshwit.peer.exec.process_start import exit_cause
@@ -53,11 +53,14 @@ from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.shielded import shielded
-from meshwit.peer.exec.worker_process import GRACE_S, WorkerProcess, WorkerSupervisor
+from meshwit.peer.exec.worker_process import GRACE_S, BusyWorker, WorkerProcess, WorkerSupervisor
 
 MEMORY_SHARE_MAX: Final = 0.9
 """Share of the usable memory for a task without a limit of its own: the task should fail before the system kills
 processes at random."""
+CALM_POLL_S: Final = 0.5
+"""Replaces `POLL_S` while nothing happens, and every task is more than `CALM_ROOM_BYTES` below its memory limit."""
+CALM_ROOM_BYTES: Final = 2 << 30
 SEGMENT_SHARE: Final = 0.25
 """Share of the usable memory for the segments of the pool, and again for those of its worker processes. Beyond it,
 buffers go through the pipes."""
@@ -115,7 +118,7 @@ class WorkerPool:
         self._performing = False
         self._poll_timer: asyncio.TimerHandle | None = None
         self._tick_timer: asyncio.TimerHandle | None = None
-        self._closing = False
+        self._closing = self._is_poll_deferred = False
         self._on_death: dict[int, OnDeath] = {}
 
     async def __aenter__(self) -> WorkerPool:
@@ -467,10 +470,11 @@ class WorkerPool:
     # Time
 
     def _arm(self) -> None:
-        if self._poll_timer is None:
-            interval_s = self._core.poll_interval_s()
-            if interval_s is not None:
-                self._poll_timer = self._loop.call_later(interval_s, self._poll)
+        interval_s = self._core.poll_interval_s() if self._poll_timer is None or self._is_poll_deferred else None
+        if interval_s is not None:
+            if self._poll_timer is not None:
+                self._poll_timer.cancel()
+            self._poll_timer, self._is_poll_deferred = self._loop.call_later(interval_s, self._poll), False
         due = self._core.next_deadline()
         if due is not None and (self._tick_timer is None or due < self._tick_timer.when()):
             if self._tick_timer is not None:
@@ -488,9 +492,16 @@ class WorkerPool:
     def _poll(self) -> None:
         self._poll_timer = None
         effects: list[do.Effect] = []
-        for seen in self._crew.look(self._core.memory_max_bytes):
+        for seen in (busy := self._crew.look(self._core.memory_max_bytes)):
             effects += self._core.observed(*seen, self._loop.time())
-        self._perform(effects)
+        if busy and not effects and self._core.poll_interval_s() == POLL_S and all(map(self._is_calm, busy)):
+            self._poll_timer, self._is_poll_deferred = self._loop.call_later(CALM_POLL_S, self._poll), True
+        else:
+            self._perform(effects)
+
+    def _is_calm(self, seen: BusyWorker) -> bool:
+        limit = self._core.memory_max_bytes(seen.slot)
+        return seen.ran_s > POLL_S and (limit is None or limit - seen.memory_bytes > CALM_ROOM_BYTES)
 
 
 def lane(

@@ -8,9 +8,9 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple, Protocol, TypeAlias
 
 import meshwit
 from meshwit.environments import MANIFEST
@@ -18,7 +18,9 @@ from meshwit.system import SYSTEM
 
 EARLY_MAX: Final = 4
 """A short job needs few worker processes; the pool starts more when there is work for them."""
-_WORKER_MAIN: Final = "meshwit.peer.exec.worker_main"
+WORKER_MODULE: Final = "meshwit.peer.exec.worker_main"
+FORK_SERVER: Final = "fork-server"
+"""The argument with which that module runs `fork_server.serve`."""
 _WINDOWS: Final = {
     0xC0000005: "an access violation",
     0xC0000017: "lack of memory",
@@ -34,6 +36,18 @@ _WINDOWS: Final = {
 _HINTS: Final = {"SIGKILL": " (perhaps out of memory)", "SIGSEGV": " (invalid memory access)", "SIGABRT": " (abort)"}
 
 
+class ChildProcess(Protocol):
+    """A `subprocess.Popen`, or a process of a `ForkServer`."""
+
+    pid: int
+    returncode: int | None
+
+    def poll(self) -> int | None: ...
+
+
+Fork: TypeAlias = Callable[[Sequence[int]], ChildProcess | None]
+
+
 class StartedProcess(NamedTuple):
     """A process that waits for its configuration, and this side's ends of its pipes.
 
@@ -43,7 +57,7 @@ class StartedProcess(NamedTuple):
         lifeline: descriptor that is never written to; its end ends the process. -1 where the system has no such signal.
     """
 
-    popen: subprocess.Popen[bytes]
+    popen: ChildProcess
     to_worker: int
     from_worker: int
     lifeline: int
@@ -52,13 +66,13 @@ class StartedProcess(NamedTuple):
 _early: list[StartedProcess] = []
 
 
-def start_early(count: int, module: str = _WORKER_MAIN) -> None:
+def start_early(count: int, module: str = WORKER_MODULE) -> None:
     """Start processes for the first pool of this process, `EARLY_MAX` at most. They end with this process."""
     with contextlib.suppress(OSError):  # the pool will report it
         _early.extend(start(subprocess.DEVNULL, module) for _ in range(min(count, EARLY_MAX)))
 
 
-def take(errors: IO[bytes]) -> StartedProcess:
+def take(errors: IO[bytes], fork: Fork | None = None) -> StartedProcess:
     """A live prestarted process, or a new one whose startup errors go to that file. Raises OSError."""
     while _early:
         process = _early.pop(0)
@@ -67,16 +81,17 @@ def take(errors: IO[bytes]) -> StartedProcess:
         for descriptor in (process.to_worker, process.from_worker, process.lifeline):
             if descriptor >= 0:
                 os.close(descriptor)
-    return start(errors)
+    return start(errors, fork=fork)
 
 
 def start(
     errors: IO[bytes] | int,
-    module: str = _WORKER_MAIN,
+    module: str = WORKER_MODULE,
     arguments: Sequence[str] = (),
     *,
     has_lifeline: bool = SYSTEM.has_lifeline,
     venv: Path | None = None,
+    fork: Fork | None = None,
 ) -> StartedProcess:
     """Start a process, optionally in a built environment, which blocks for about a millisecond. Raises OSError."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
@@ -88,19 +103,21 @@ def start(
             their_lifeline, lifeline = _pipe(theirs, ours)
             options["pass_fds"] = (their_lifeline,)
         python = str(venv / SYSTEM.venv_python) if venv else sys.executable
-        popen = subprocess.Popen(
+        descriptors = their_in, their_out, errors if isinstance(errors, int) else errors.fileno(), their_lifeline
+        popen = (fork(descriptors) if fork else None) or subprocess.Popen(
             [python, "-P", "-m", module, str(their_lifeline), *arguments],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,
-            **SYSTEM.python_options(_variables(venv), venv=venv),
+            **SYSTEM.python_options(worker_variables(venv), venv=venv),
             **options,
         )
         ours.pop_all()
     return StartedProcess(popen, our_out, our_in, lifeline)
 
 
-def _variables(venv: Path | None) -> dict[str, str]:
+def worker_variables(venv: Path | None) -> dict[str, str]:
+    """The environment variables of a new process."""
     if venv is not None:
         programs = os.pathsep.join((str((venv / SYSTEM.venv_python).parent), os.environ.get("PATH", os.defpath)))
         kept = {name: text for name, text in os.environ.items() if name not in ("PYTHONPATH", "PYTHONHOME")}

@@ -59,6 +59,7 @@ from meshwit.peer.exec.messages import (
     write_message,
 )
 from meshwit.peer.exec.output_capture import Capture
+from meshwit.peer.exec.process_start import FORK_SERVER
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import RunningTask, failure_of
 from meshwit.system import SYSTEM
@@ -66,6 +67,18 @@ from meshwit.system import SYSTEM
 FLUSH_NS: Final = 5_000_000
 """Results are held back for at most about this long, provided that tasks end."""
 _POOL: Final = "pool"
+_USUAL_MODULES: Final = (
+    "meshwit.plugins.python",
+    "meshwit.pycall.worker.folder_mirror",
+    "meshwit.pycall.worker.file_accesses",
+    "meshwit.pycall.worker.task_logging",
+    "meshwit.plugins.programs.controller",
+    "meshwit.programs.execution",
+    "cloudpickle",
+    "ctypes",
+    "email.parser",
+)
+"""What the fork server imports besides the loader."""
 _USUAL_LOADER: Final = "meshwit.peer.exec.task_loader"
 
 
@@ -440,6 +453,9 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
 def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUAL_LOADER) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    if sys.argv[1] == FORK_SERVER:
+        _import_ahead(preloaded, *_USUAL_MODULES)
+        sys.argv[1] = str(importlib.import_module("meshwit.peer.exec.fork_server").serve())
     told = sys.argv[1]
     given = msgspec.json.decode(told, type=WorkerConfig) if told.startswith("{") else None
     SYSTEM.die_when_closed(given.lifeline if given is not None else int(told))
@@ -448,9 +464,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     SYSTEM.set_binary(fd_in)
     SYSTEM.set_binary(fd_out)
     sys.argv[1:] = []
-    # While the configuration is on its way; the first step will report an error.
-    with contextlib.suppress(Exception), startup_imports():
-        importlib.import_module(preloaded)
+    _import_ahead(preloaded)  # while the configuration is on its way
     config = given or _read_config(fd_in)
     if config is None:
         return
@@ -462,6 +476,12 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     capture = Capture(Path(config.capture))
     faulthandler.enable(capture.fd, all_threads=False)
     runtime(config, capture, fd_in, fd_out).serve()
+
+
+def _import_ahead(*modules: str) -> None:
+    with contextlib.suppress(Exception), startup_imports():  # the first step will report an error
+        for module in modules:
+            importlib.import_module(module)
 
 
 class ImportClock:

@@ -16,6 +16,7 @@ import msgspec
 import psutil
 
 from meshwit.files.live_output import STREAM_NAMES, OutputChunk, OutputCursor, ProgramFiles, read_chunk
+from meshwit.lazy import lazy_module
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, frame
 from meshwit.peer.exec.messages import FromWorker, TaskFailure
@@ -26,6 +27,8 @@ from meshwit.peer.exec.progress_page import Progress, ProgressPage, read_note
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.system import SYSTEM
 from meshwit.system.start_watch import StartWatch
+
+fork_server = lazy_module("meshwit.peer.exec.fork_server")
 
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""
@@ -53,9 +56,10 @@ class WorkerProcess:
         on_exit: Callable[[WorkerProcess], None],
         *,
         pipe_threads: bool | None = None,
+        fork: process_start.Fork | None = None,
     ) -> None:
         """Start the process, which blocks for about a millisecond. Raises OSError."""
-        self.name = name
+        self.name, self._fork = name, fork
         self._loop = asyncio.get_running_loop()
         self._on_frame = on_frame
         self._on_exit = on_exit
@@ -92,7 +96,9 @@ class WorkerProcess:
                     )
                     started = process_start.start(capture, "meshwit.file_view.call_server", [str(file)])
                 else:
-                    started = process_start.start(capture, venv=venv) if venv else process_start.take(capture)
+                    started = (
+                        process_start.start(capture, venv=venv) if venv else process_start.take(capture, self._fork)
+                    )
             ours.pop_all()
         return started
 
@@ -267,7 +273,9 @@ class WorkerSupervisor:
         self._on_frame = on_frame
         self._on_exit = on_exit
         self._pipe_threads = pipe_threads
-        self.make_process: Callable[..., WorkerProcess] = WorkerProcess
+        self.make_process: Callable[..., WorkerProcess] = partial(WorkerProcess, fork=self._fork)
+        self._fork_server: Any = None
+        self._starts = 0
         self._names = itertools.count(1)
         self._trees = ProcessTrees()
 
@@ -289,6 +297,14 @@ class WorkerSupervisor:
             pipe_threads=self._pipe_threads,
         )
 
+    def _fork(self, descriptors: Sequence[int]) -> process_start.ChildProcess | None:
+        """The server starts when a process is first replaced. Many pools never get there."""
+        self._starts += 1
+        if self._starts == len(self.workers) + 1 and SYSTEM.name == "linux" and hasattr(os, "pidfd_open"):
+            with contextlib.suppress(OSError):
+                self._fork_server = fork_server.ForkServer()
+        return self._fork_server.fork(descriptors) if self._fork_server else None
+
     def look(self, memory_max_bytes: Callable[[int], int | None]) -> list[BusyWorker]:
         """Observe the busy worker processes, given the limit of each slot. One that has ended leaves its slot."""
         busy: list[tuple[int, int, Progress]] = []
@@ -305,13 +321,15 @@ class WorkerSupervisor:
         return [BusyWorker(slot, at.serial, at.position, at.ran_s(now_ns), memory[pid]) for slot, pid, at in busy]
 
     async def all_ended(self) -> None:
-        """Wait, for a limited time, until every slot is empty."""
+        """Wait, for a limited time, until every slot is empty, and end the fork server."""
         loop = asyncio.get_running_loop()
         give_up = loop.time() + _END_S
         while any(worker is not None for worker in self.workers) and loop.time() < give_up:
             await asyncio.sleep(_LOOK_S)
             for worker in filter(None, self.workers):
                 worker.look()
+        if self._fork_server is not None:
+            self._fork_server.close()
 
     def _exited(self, slot: int, worker: WorkerProcess) -> None:
         at = worker.progress()

@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.address_book import DEFAULT_PORT, AddressBook, resolve
 from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.system.ticks import next_tick
 from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.link_errors import DOUBLED, LinkError
 from meshwit.peer.wire.links import Links
@@ -117,7 +118,7 @@ class MemberFinder:
             elif now >= due:
                 self._dial_known()
                 due, pause_s = now + pause_s, min(2 * pause_s, longest_s)
-            await asyncio.sleep(LOOK_EVERY_S if self._links.links else min(pause_s, LOOK_EVERY_S))
+            await (next_tick(LOOK_EVERY_S) if self._links.links else asyncio.sleep(min(pause_s, LOOK_EVERY_S)))
 
     def _dial_known(self) -> None:
         """Dials all known addresses."""

@@ -15,6 +15,8 @@ from meshwit.model.ids import PeerId, id_bytes
 
 LINKS_MAX: Final = 48
 """Lower: fewer descriptors, more dials before a job; higher: memory (up to 1 MB a link, mostly buffers of TLS)."""
+PARTIAL_LINKS_MAX: Final = 24
+"""In a larger mesh, where a leader dials the workers that it needs anyway."""
 
 
 def wanted_links(me: PeerId, alive: Iterable[PeerId], links_max: int = LINKS_MAX) -> frozenset[PeerId]:
@@ -22,6 +24,7 @@ def wanted_links(me: PeerId, alive: Iterable[PeerId], links_max: int = LINKS_MAX
     others = [peer for peer in alive if peer != me]
     if len(others) <= links_max:
         return frozenset(others)
+    links_max = min(links_max, PARTIAL_LINKS_MAX)
     own = _number(me)
     by_distance = sorted((own ^ _number(peer), peer) for peer in others)
     far: dict[int, PeerId] = {}

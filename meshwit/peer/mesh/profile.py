@@ -129,6 +129,8 @@ def decode(payload: bytes, form: type[P]) -> P | None:
 
 def plain(text: str, length_max: int = TEXT_LENGTH_MAX) -> str:
     """Sanitize a remote string for the terminal: strip control characters and limit its length."""
+    if len(text) <= length_max and text.isprintable():
+        return text
     shown = "".join(letter if letter.isprintable() else "?" for letter in text[:length_max])
     return shown if len(text) <= length_max else f"{shown[:-1]}…"
 

@@ -118,7 +118,8 @@ class PersonBook:
 
     def list_own(self) -> list[PeerId]:
         """The owner's other devices."""
-        return list(filter(self.is_own, self._claims))
+        claiming = [peer for peer, claim in self._claims.items() if claim.person and claim.person == self._own.person]
+        return list(filter(self.is_own, claiming)) if self._expelled or self._own.left else claiming
 
     def renew(self, published: PersonClaim) -> PersonClaim:
         """The claim to publish, which is the `published` one if that is still sufficient."""

@@ -58,6 +58,7 @@ def address_text(address: Address) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+@lru_cache(maxsize=4096)
 def is_private(host: str) -> bool:
     """True for an address that the internet does not route. Other addresses may still be unreachable."""
     return is_unrouted(host) or is_inside(host, _PRIVATE)

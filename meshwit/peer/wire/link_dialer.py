@@ -263,6 +263,7 @@ def _resolve(future: asyncio.Future[T], result: T) -> None:
 def _reject(future: asyncio.Future[Any], error: LinkError) -> None:
     if not future.done():
         future.set_exception(error)
+        future.exception()  # nobody may be waiting any more, which is no reason for a traceback
 
 
 def _copy(source: asyncio.Future[T], target: asyncio.Future[T]) -> None:

@@ -72,7 +72,7 @@ def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain:
 
 def printable(text: str, length_max: int = _NAME_LENGTH_MAX) -> str:
     """Truncate a remote string and strip control characters for the terminal."""
-    return "".join(c for c in text[:length_max] if c.isprintable())
+    return "".join(filter(str.isprintable, text[:length_max]))
 
 
 def _valid_address(address: tuple[str, int]) -> Address | None:
