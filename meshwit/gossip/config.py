@@ -21,6 +21,9 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
         indirect: peers asked to probe in this one's place. Fewer than 3: losses look like deaths; more: four datagrams
             each.
         awareness_max: Lifeguard's limit; a slow peer multiplies its own time-outs by up to this much.
+        false_alarms_ignored: in a larger mesh, each further refuted suspicion or own stall extends all time-outs.
+        false_alarm_half_life_s: too low: overload returns in waves; too high: a pulled cable is noticed late after it.
+        caution_max: limit for that extension, in multiples of the time-outs.
         suspicion_min_s: times max(1, log10(members)): time that a suspect has if enough members confirm. Too low:
             living peers are declared dead; too high: a pulled cable is noticed late.
         suspicion_max_s: the same for a suspect that nobody confirms.
@@ -64,6 +67,9 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     ping_timeout_max_s: float = 1.0
     indirect: int = 3
     awareness_max: int = 8
+    false_alarms_ignored: float = 2.0
+    false_alarm_half_life_s: float = 30.0
+    caution_max: float = 12.0
     suspicion_min_s: float = 0.75
     suspicion_max_s: float = 5.0
     confirmations: int = 3

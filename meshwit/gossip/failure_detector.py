@@ -190,6 +190,7 @@ class FailureDetector:
         was = member.state
         member.incarnation = claim.incarnation
         if was is MemberState.SUSPECT:
+            self.state.count_false_alarms(1, now)
             self._clear(member)
         if was is not MemberState.ALIVE:
             self.state.table.set_state(member, MemberState.ALIVE)
@@ -213,6 +214,7 @@ class FailureDetector:
         """Handles an answer, direct or through another peer: it ends a suspicion."""
         member.answered_at = now
         if member.state is MemberState.SUSPECT:
+            self.state.count_false_alarms(1, now)
             self._clear(member)
             self.state.table.set_state(member, MemberState.ALIVE)
             self.state.do(MemberRecovered(member.id))
@@ -226,7 +228,7 @@ class FailureDetector:
     # --- suspected -------------------------------------------------------------------------------------------------
 
     def _weigh_suspicion(self, member: KnownMember, claim: MemberClaim, by: PeerId, sender: PeerId, now: float) -> None:
-        fresh_s = self.state.config.fresh_s
+        fresh_s = self.state.config.fresh_s * (1 + self.state.caution)
         member.incarnation = max(member.incarnation, claim.incarnation)
         if member.vouched or now - member.answered_at < fresh_s:
             self.outbox.send_claims(member.id, [claim])
@@ -285,7 +287,8 @@ class FailureDetector:
             self._schedule(member, suspicion)
             self._spread(claim, now)
             self.outbox.send_claims(member.id, [claim])
-            self.outbox.send_claims(member.id, [claim], reliable=True)
+            if member.linked or len(suspicion.accusers) == 1 or not self.state.caution:  # a dial adds to its load
+                self.outbox.send_claims(member.id, [claim], reliable=True)
         if now >= suspicion.until:
             self._die(member, DeathReason.UNRESPONSIVE, now)
         else:
@@ -322,7 +325,9 @@ class FailureDetector:
         # A restored link delivers old claims: no member dies by a claim without a suspicion before it.
         suspicion = self.suspicions.get(member.id) or self._suspect(member, sender, now)
         can_check = self.state.ack_age_s(member.id) is not None  # the sender may not know that it is only late
-        if suspicion.failed or (now - suspicion.started_at >= config.suspicion_min_s / 2 and not can_check):
+        if suspicion.failed or (
+            now - suspicion.started_at >= (1 + self.state.caution) * config.suspicion_min_s / 2 and not can_check
+        ):
             self._die(member, why, now, sender)
         else:
             suspicion.certain = True

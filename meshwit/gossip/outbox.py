@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 from meshwit.gossip.members import KnownMember
 from meshwit.gossip.messages import Ack, GossipRecord, MemberClaim, News, Ping, PingReq, VersionNote
 from meshwit.gossip.rumors import Picked
-from meshwit.gossip.shared_state import SharedState
+from meshwit.gossip.shared_state import FEW_MEMBERS, SharedState
 from meshwit.gossip.timers import Due
 from meshwit.model.ids import PeerId
 
@@ -18,8 +18,6 @@ Digests: TypeAlias = tuple[bytes, bytes]
 """Digests of the records held of a member, and of the shared records."""
 QUIET_TRANSMITS: Final = 2
 """Transmissions of an item that only travels on probes, in a small mesh."""
-FEW_MEMBERS: Final = 16
-"""With more, pushes are paced."""
 FRAME_BYTES_MAX: Final = 128 * 1024
 """Approximate size of the news in one reliable message; a frame may have twice as much."""
 

@@ -78,6 +78,7 @@ class Prober:
 
     def next_probe(self, now: float) -> None:
         """Probes the next member of the round."""
+        self.state.count_false_alarms(0, now)
         self.state.timers.at(now + self.state.period_s() * min(PACE_SLOWEST, self.state.patience), Due.PROBE)
         member = self.state.table.next_to_probe()
         if member is not None:

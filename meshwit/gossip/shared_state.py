@@ -15,6 +15,8 @@ from meshwit.gossip.timers import Timers
 from meshwit.model.ids import PeerId, id_bytes
 
 SECOND_MS: Final = 1000
+FEW_MEMBERS: Final = 16
+"""With more, the traffic that late answers cause can itself keep a mesh overloaded."""
 LOST_BEFORE_LINK: Final = 3
 """Consecutive probes answered only over the link, after which the link replaces datagrams."""
 
@@ -50,6 +52,7 @@ class SharedState:
         self.mesh_size = 1
         self.returned: dict[PeerId, None] = {}
         self._out: list[Effect] = []
+        self._false_alarms = self._counted_at = 0.0
         self._epoch_ms = epoch_ms
         self._started_at: float | None = None
 
@@ -110,7 +113,19 @@ class SharedState:
     @property
     def patience(self) -> float:
         """The factor for this peer's own time-outs."""
-        return 1.0 + self.awareness
+        return 1.0 + max(self.awareness, self.caution)
+
+    @property
+    def caution(self) -> float:
+        """Above 0 while suspicions keep proving false. Unlike `awareness`, a single answer does not lower it."""
+        return max(0.0, self._false_alarms - self.config.false_alarms_ignored)
+
+    def count_false_alarms(self, count: int, now: float) -> None:
+        """Add some, and let the earlier ones fade."""
+        config = self.config
+        faded = self._false_alarms * 0.5 ** (max(0.0, now - self._counted_at) / config.false_alarm_half_life_s)
+        most = config.false_alarms_ignored + config.caution_max if len(self.table) > FEW_MEMBERS else 0.0
+        self._false_alarms, self._counted_at = min(most, faded + count), now
 
     def transmits(self) -> int:
         """The number of transmissions of an item of news."""

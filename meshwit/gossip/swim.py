@@ -343,6 +343,7 @@ class Gossip:
     def _was_away(self, now: float, late_s: float) -> None:
         state = self._state
         state.awareness = min(state.config.awareness_max, state.awareness + 1)
+        state.count_false_alarms(1, now)
         state.timers.postpone(late_s)
         self._failure_detector.postpone(late_s)
         self._prober.restart(now)

@@ -20,6 +20,7 @@ from meshwit.gossip.effects import (
     MemberJoined,
     MemberLeft,
     MemberRecovered,
+    MemberSuspected,
     RecordChanged,
 )
 from meshwit.gossip.members import MemberState
@@ -388,7 +389,8 @@ class MemberContact:
                 if peer not in self.links.links:
                     self._unlinked_at[peer] = self._loop.time()
         self._listener.member_event(event)
-        self._neighbour_links.members_changed()
+        if not isinstance(event, MemberSuspected):
+            self._neighbour_links.members_changed()
 
     def _is_superseded(self, record: Record) -> bool:
         """Gossip forgets the records of a member that seems dead, and may then accept an older one.

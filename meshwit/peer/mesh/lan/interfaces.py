@@ -73,6 +73,7 @@ _KINDS: Final = (
     ),
     (InterfaceKind.SWITCH, r"vethernet.*"),
 )
+_parse_interface: Final = lru_cache(maxsize=256)(ipaddress.ip_interface)
 _PATTERNS: Final = tuple((kind, re.compile(pattern, re.IGNORECASE)) for kind, pattern in _KINDS)
 
 
@@ -214,7 +215,7 @@ def reachable_addresses(interfaces: Iterable[Interface]) -> list[str]:
 
 def networks(interfaces: Iterable[Interface]) -> list[IpNetwork]:
     """The networks of this device, loopback and VPNs included, link-local IPv6 excluded."""
-    found = [ipaddress.ip_interface(text) for each in interfaces for text in each.addresses if "%" not in text]
+    found = [_parse_interface(text) for each in interfaces for text in each.addresses if "%" not in text]
     return [each.network for each in found if not (each.version == 6 and each.is_link_local)]
 
 

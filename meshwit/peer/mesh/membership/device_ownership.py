@@ -23,8 +23,10 @@ from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.ownership_book import PersonBook
 from meshwit.peer.trust.ownership_files import load_ownership, load_sibling_owners, save_ownership
-from meshwit.peer.trust.persons import NOBODY, OFFERS_MAX, TOPIC, decode_claim, encode_claim, vouch
+from meshwit.peer.trust.persons import LISTED_MIN, NOBODY, OFFERS_MAX, TOPIC, decode_claim, encode_claim, vouch
 
+GROWTH_S: Final = 0.5
+"""Among many devices, the claims that arrive within this time are propagated together."""
 OFFER_S: Final = 60.0
 """Time for a new device to accept, before another offer may take the place of its own."""
 INVITED_S: Final = 600.0
@@ -64,6 +66,7 @@ class PersonKeeper:
         )  # fmt: skip
         self._published = NOBODY
         self._invited: dict[PeerId, tuple[PeerId, float]] = {}
+        self._growth = DelayedCall(GROWTH_S, self._changed)
         self._retry = DelayedCall(OFFER_S, self._changed)
         self._own: dict[PeerId, bool] = {}
         """The owner's other devices, and whether each knows it."""
@@ -86,6 +89,7 @@ class PersonKeeper:
         """Save pending changes and stop updating."""
         self._closed = True
         self._retry.close()
+        self._growth.close()
         if self._saving is not None:
             self._save()
 
@@ -94,7 +98,7 @@ class PersonKeeper:
         if topic != TOPIC or owner == self._book.me:
             return
         claim = decode_claim(payload) if payload else None
-        before = self._book.own
+        before, was_own = self._book.claim_of(self._book.me), self.is_own(owner)
         fault = "malformed" if payload and claim is None else self._book.learn(owner, claim, time.time())
         if fault:
             self._misbehaved(owner, f"its ownership claim: {fault}")
@@ -102,6 +106,13 @@ class PersonKeeper:
             self._notify("own", f"{self._name_of(owner)} says that this device is not {before.name}'s any more")
         elif claim is not None and claim.person != self._book.own.person:
             self._follow_home()
+        elif (
+            len(self._own) >= LISTED_MIN
+            and self._book.claim_of(self._book.me) == before
+            and self.is_own(owner) >= was_own
+        ):
+            self._growth.request()  # nobody has lost a right
+            return
         self._changed()
 
     @property
