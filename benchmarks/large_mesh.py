@@ -82,13 +82,12 @@ class Workloads:
         }
 
     def run(self, name: str) -> None:
-        output = self.shell(self.lines[name]).stdout
+        self.check(name, self.shell(self.lines[name]).stdout)
+
+    def check(self, name: str, output: str) -> None:
         if name == "script":
             output = "\n".join(run["stdout"].strip() for run in json.loads(output)["variables"]["runs"])
-        self.check(name, output.splitlines())
-
-    def check(self, name: str, lines: list[str]) -> None:
-        numbers, hosts = zip(*(line.split(maxsplit=1) for line in lines), strict=True)
+        numbers, hosts = zip(*(line.split(maxsplit=1) for line in output.splitlines()), strict=True)
         assert sorted(map(int, numbers)) == list(range(self.count)), f"{name} has a wrong result"
         self.hosts_used.setdefault(name, []).append(len(set(hosts)))
 
@@ -116,7 +115,7 @@ def kill_leader_and_others(made: list[Device], work: Workloads) -> None:
     others = [device for device in made if device.name not in standbys]
     for device in others[: 1 + len(made) // 5]:
         device.kill()
-    work.check("killed", others[-1].tell("result", "--quiet", "--wait", job, patience_s=600).splitlines())
+    work.check("killed", others[-1].tell("result", "--quiet", "--wait", job, patience_s=600))
 
 
 def jobs(options: argparse.Namespace) -> list[Verdict]:

@@ -96,6 +96,7 @@ FLOORS |= {
     for name, below in PEER_FLOORS.items()
 }
 FLOORS["meshwit.peer.sched"] = SHARED
+FLOORS["meshwit.peer.bulletin"] |= {"meshwit.peer.system"}
 FLOORS["meshwit.peer.exec"] |= {"meshwit.pycall.pickling", "meshwit.pycall.worker"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
 FLOORS["meshwit.workspace"] = SHARED

@@ -38,7 +38,7 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
             news to the anti-entropy (of c transmissions a share of e^-c is missed); too high repeats known news.
         gossip_period_s: between two pushes, while there is news.
         push_burst: pushes at that rate, after a quiet time. Too low delays a single death or arrival.
-        push_pause_s: between further pushes; longer on a slow peer. Too low: many arrivals or suspicions overload
+        push_pause_s: between further pushes; doubled during overload. Too low: many arrivals or suspicions overload
             peers, which causes more suspicions.
         fanout: peers that each push goes to.
         gossip_bytes_per_s: limit for pushed news, without the news on probes. Too low delays news in a large mesh.
@@ -80,7 +80,7 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     stall_s: float = 0.3
     retransmit: float = 3.0
     gossip_period_s: float = 0.2
-    push_burst: int = 15
+    push_burst: int = 45
     push_pause_s: float = 1.0
     fanout: int = 3
     gossip_bytes_per_s: float = 8192.0

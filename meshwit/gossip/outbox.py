@@ -99,7 +99,7 @@ class Outbox:
         since_s, self._budget_at = now - self._budget_at, now
         self._budget = min(config.gossip_bytes_per_s, self._budget + since_s * config.gossip_bytes_per_s)
         if len(state.table) > FEW_MEMBERS:
-            pause_s = config.push_pause_s * state.patience
+            pause_s = config.push_pause_s * (2 if state.caution else 1)
             self._paced_at = max(self._paced_at, now - config.push_burst * config.push_pause_s) + pause_s
         for peer in state.table.present.draw(state.rng, config.fanout):
             if self._budget <= 0:

@@ -353,3 +353,18 @@ def test_the_same_seed_gives_the_same_run():
         return [(when, who, repr(effect)) for when, who, effect in mesh.told]
 
     assert story() == story()
+
+
+def test_false_suspicions_stop_in_a_slow_mesh_but_kills_are_noticed():
+    mesh = Mesh(seed=1).settled(24)
+    for second in range(45):
+        if second == 20:
+            mesh.told.clear()
+        mesh.freeze(name := f"p{second % 24}")
+        mesh.run(3.0)
+        mesh.thaw(name)
+    assert mesh.deaths() == []
+    mesh.run(1.0)
+    mesh.kill("p2")
+    mesh.run(1.0)
+    assert len(mesh.deaths()) == 23

@@ -455,7 +455,7 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     if sys.argv[1] == FORK_SERVER:
         _import_ahead(preloaded, *_USUAL_MODULES)
-        sys.argv[1] = str(importlib.import_module("meshwit.peer.exec.fork_server").serve())
+        sys.argv[1] = str(importlib.import_module("meshwit.peer.exec.dedicated.fork_server").serve())
     told = sys.argv[1]
     given = msgspec.json.decode(told, type=WorkerConfig) if told.startswith("{") else None
     SYSTEM.die_when_closed(given.lifeline if given is not None else int(told))

@@ -28,7 +28,7 @@ from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.system import SYSTEM
 from meshwit.system.start_watch import StartWatch
 
-fork_server = lazy_module("meshwit.peer.exec.fork_server")
+fork_server = lazy_module("meshwit.peer.exec.dedicated.fork_server")
 
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""

@@ -36,6 +36,8 @@ class LinkedGossip(Gossip):
         self._latest_links.append(peer)
         if self._state.started and self.is_view_full and peer not in self.members:
             self._adopt(peer, now)
+        elif self._state.started and self.is_view_full:  # it may not track this peer, whose first step follows at once
+            self._anti_entropy.receive_request(WantRecords([(self._state.raw, "")]), peer, reliable=True)
         return super().link_up(peer, now)
 
     def publish(self, topic: str, payload: bytes, now: float, expires_at: int = 0) -> list[Effect]:

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshwit.model.ids import id_text
-from meshwit.peer.mesh.neighbour_selection import LINKS_MAX, wanted_links
+from meshwit.peer.mesh.neighbour_selection import LINKS_MAX, PARTIAL_LINKS_MAX, wanted_links
 
 
 def ids(count: int, seed: str = "ids") -> list:
@@ -52,7 +52,7 @@ def test_in_a_small_mesh_everybody_is_linked_to_everybody(count):
 def test_never_too_many_never_oneself_never_a_stranger(count, links_max, seed):
     me, *others = ids(count + 1, str(seed))
     wanted = wanted_links(me, [me, *others], links_max)
-    assert len(wanted) == min(count, links_max) and wanted <= set(others)
+    assert len(wanted) == (count if count <= links_max else min(links_max, PARTIAL_LINKS_MAX)) and wanted <= set(others)
 
 
 def test_the_order_in_which_peers_are_known_does_not_matter():

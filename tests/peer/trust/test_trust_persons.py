@@ -13,6 +13,7 @@ from meshwit.peer.trust.ownership_book import CLAIMS_MAX, PersonBook, PersonMemo
 from meshwit.peer.trust.persons import (
     KNOWN_MAX,
     LEFT_MAX,
+    LISTED_MIN,
     NOBODY,
     OFFERS_MAX,
     PersonClaim,
@@ -397,3 +398,20 @@ def test_attack_malformed_and_endless_claims():
         mesh.books["lap"].learn(mesh_id(str(number).encode()), PersonClaim(), mesh.now)  # type: ignore[arg-type]
     assert len(mesh.books["lap"].memory.claims) <= CLAIMS_MAX
     assert mesh.own("lap") == {"den", "lap", "attic"}
+
+
+def test_a_long_claim_is_renewed_only_for_devices_that_need_it():
+    mesh = Mesh(*(names := [f"d{number}" for number in range(LISTED_MIN + 2)]))
+    mesh.new("d0", "lab")
+    for name in names[1:-1]:
+        mesh.takes("d0", name)
+    member, new = mesh.books["d1"], mesh.books[names[-1]]
+    published = member.renew(NOBODY)
+    mesh.takes("d0", names[-1])
+    assert new.me in member.renew(published).known, "a released peer looks for its id"
+    member.learn(new.me, new.renew(NOBODY), mesh.now)
+    new.learn(member.me, published, mesh.now)
+    assert member.renew(published) == published and new.knows_me(member.me)
+    member.give_up(new.me, mesh.now)
+    new.learn(member.me, member.renew(published), mesh.now)
+    assert not new.knows_me(member.me)

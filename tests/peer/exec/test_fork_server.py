@@ -1,0 +1,31 @@
+"""A forked worker process behaves like one that was started afresh."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="needs pidfd_open of Linux")
+
+CALLER = """
+import os, random, sys, time, meshwit, psutil
+def describe():
+    sys.calls = getattr(sys, "calls", 0) + 1
+    return sys.orig_argv[-1] == "fork-server", os.getppid(), sys.calls, os.getpgrp() == os.getpid(), random.random()
+with meshwit.Executor(max_workers=1, max_tasks_per_child=1) as executor:
+    while not executor.submit(describe).result()[0]:
+        pass
+    forked, parents, calls, leads_group, numbers = zip(*(executor.submit(describe).result() for _ in range(4)))
+    assert all(leads_group) and calls == (1,) * 4 and len(set(numbers)) == 4
+    assert "exit code 7" in str(executor.submit(os._exit, 7).exception())
+    psutil.Process(parents[forked.index(True)]).kill()
+    assert [executor.submit(abs, -number).result() for number in range(3)] == [0, 1, 2]
+"""
+
+
+def test_forked_processes_share_no_state_and_outlive_the_server(tmp_path):
+    variables = os.environ | {"MESHWIT_HOME": str(tmp_path)}
+    subprocess.run([sys.executable, "-c", CALLER], cwd=tmp_path, env=variables, check=True, timeout=120)
