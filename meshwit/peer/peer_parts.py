@@ -25,6 +25,7 @@ from meshwit.gossip.effects import (
     MemberRecovered,
     MemberSuspected,
 )
+from meshwit.gossip.linked_gossip import LinkedGossip
 from meshwit.gossip.shared_state import loses_datagrams
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
@@ -46,7 +47,6 @@ from meshwit.peer.mesh.job_announcements import JobNews
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import current_interfaces, networks
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
-from meshwit.peer.mesh.linked_gossip import LinkedGossip
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.member_dialer import MemberDialer
 from meshwit.peer.mesh.membership.admissions import Admissions

@@ -127,7 +127,7 @@ class StreamLeader(Leader):
         self._progress = StepProgress(1, now, 0)
         self._report_started(self._step.activity, now)
         eligible = self._dispatcher.eligible(self._step, self._activities)
-        if eligible or self._dispatcher.able_clusters(self._step, self._activities):
+        if eligible or self._dispatcher.may_get_workers(self._step, self._activities):
             self._dispatcher.open(self._step, self._activities, eligible, now)
             self._report_excluded(now)
         else:

@@ -211,6 +211,8 @@ class PeopleService:
                 mark.touch(0o600)
 
     def _is_last_admin(self) -> bool:
+        if not self._policy.may(self._me, Right.MANAGE):
+            return False
         return self._managers() == [self._me] and bool(self._members().keys() & self._listed().keys() - {self._me})
 
     def find(self, name: str) -> tuple[Person, list[PeerId]]:

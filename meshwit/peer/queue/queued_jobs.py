@@ -220,6 +220,8 @@ class QueuedJobs(JobRequests):
         leaders = self.engine.leader_service
         while True:
             await next_tick(EXPLAIN_EVERY_S)
+            if not (leaders.jobs or reported):
+                continue
             tasks = self.monitor.tasks_by_job()
             followed = (job for job in leaders.jobs if tasks and job.is_replicated and job.feed.watched)
             idle = {job.id: job for job in followed if not (tasks[job.id] or job.waiting) and leaders.has_tasks(job)}
@@ -236,6 +238,8 @@ class QueuedJobs(JobRequests):
         async with asyncio.TaskGroup() as group:
             while True:
                 await next_tick(EXPLAIN_EVERY_S)
+                if not (self.engine.leader_service.jobs or asking):
+                    continue
                 asking, tasks = (
                     {job: each for job, each in asking.items() if not each.done()},
                     self.monitor.tasks_by_job(),

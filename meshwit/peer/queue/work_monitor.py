@@ -64,7 +64,10 @@ class WorkMonitor:
 
     def tasks_by_job(self) -> Counter[str]:
         """The running tasks of each job in the mesh."""
-        return sum(map(Counter, filter(None, self.tasks.values())), Counter[str]())
+        total = Counter[str]()
+        for tasks in filter(None, self.tasks.values()):
+            total.update(tasks)
+        return total
 
     async def usage(self, asked: UsageQuery) -> list[UsageRow]:
         """Device hours by person, job, day or device. A guest gets only their own."""

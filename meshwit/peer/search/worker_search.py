@@ -16,13 +16,13 @@ import msgspec
 from meshwit.bench.program_requirements import conditions, undecided
 from meshwit.bench.requirements import Every, Requirement, all_of
 from meshwit.dht.directory import Directory
+from meshwit.gossip.linked_gossip import LinkedGossip
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import FindWorkers
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mesh.directory_advertiser import addresses_in
-from meshwit.peer.mesh.linked_gossip import LinkedGossip
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.neighbour_selection import LINKS_MAX
 from meshwit.peer.network.traversal import Spawn

@@ -97,7 +97,7 @@ class JobSteps:
         self._skip(step, now)
         self.on_open(step)
         eligible = self._dispatcher.eligible(step, activities)
-        if not (eligible or step.ended or self._dispatcher.able_clusters(step, activities)):
+        if not (eligible or step.ended or self._dispatcher.may_get_workers(step, activities)):
             workers = self._dispatcher.workers.values()
             if not self._may_park(step):
                 return self._failed(

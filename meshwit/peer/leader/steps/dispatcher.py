@@ -123,7 +123,7 @@ class Dispatcher:
         borrows = not step.is_complete or step.total >= BORROWED_ITEMS_MIN
         return (each for each in self.workers.values() if each.id not in step.refused and (borrows or not each.lender))
 
-    def able_clusters(self, step: StepRun, activities: Sequence[Activity]) -> bool:
+    def may_get_workers(self, step: StepRun, activities: Sequence[Activity]) -> bool:
         """True if a cluster could start a peer that runs a step, or a search could find one."""
         return self.demand.may_find(step, activities) or bool(self._name_clusters(step, activities))
 
@@ -134,7 +134,7 @@ class Dispatcher:
 
     def why_hopeless(self, step: StepRun) -> str:
         """Why no present, lost or future peer can run an open step; empty if one can."""
-        if step.has_members or step.is_stuck or self.able_clusters(step, activities := self._activities[step.number]):
+        if step.has_members or step.is_stuck or self.may_get_workers(step, activities := self._activities[step.number]):
             return ""
         if step.refused:
             return none_left(step.activity, {self.names.get(peer, ""): why for peer, why in step.refused.items()})
