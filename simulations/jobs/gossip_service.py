@@ -16,10 +16,10 @@ import msgspec
 
 from meshwit.gossip.config import GossipConfig
 from meshwit.gossip.effects import Effect
+from meshwit.gossip.linked_gossip import LinkedGossip
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
-from meshwit.gossip.linked_gossip import LinkedGossip
 from meshwit.peer.mesh.profile import MemberProfile
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.datagrams import FORGED_PER_HOST_S, Handler
