@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import itertools
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final
@@ -55,7 +55,7 @@ class RunPool:
         program = {"blobs": str(self._store.folder), "scratch": str(self._scratch), "variables": dict(variables)}
 
         async def prepare() -> PoolStream:
-            return PoolStream(self._pool, next(self._ids), program)
+            return PoolStream(self._pool, self._ids, program)
 
         return asyncio.run_coroutine_threadsafe(prepare(), self._loop).result()
 
@@ -83,12 +83,13 @@ class RunPool:
 class PoolStream(Stream):
     """One step of a pool, with a batch for each item. Create it on the pool's loop."""
 
-    def __init__(self, pool: WorkerPool, step: int, program: object) -> None:
+    def __init__(self, pool: WorkerPool, ids: Iterator[int], program: object) -> None:
         super().__init__(pool.size)
-        self._pool, self._step, self._loop = pool, step, asyncio.get_running_loop()
+        self._pool, self._step, self._loop = pool, next(ids), asyncio.get_running_loop()
+        self._ids = ids  # unique in the pool, where a cancelled run may outlast its stream
         self._run_numbers: dict[int, int] = {}
         self._per_slot = 1
-        pool.prepare(step, program)
+        pool.prepare(self._step, program)
 
     def read_running(self, query: RunningQuery) -> dict[int, OutputChunk]:
         """Further output of the running runs, by number. Call it from another thread than the pool's."""
@@ -122,7 +123,8 @@ class PoolStream(Stream):
         for item, entry in enumerate(entries, self._launch(entries)):
             if entry.label:
                 self._run_numbers[item] = entry.label.number
-            self._pool.submit(TaskBatch(self._step, batch_id=item, items=[entry.item], numbers=[item]), self._receive)
+            batch = TaskBatch(self._step, batch_id=next(self._ids), items=[entry.item], numbers=[item])
+            self._pool.submit(batch, self._receive)
         if self._all_sent() and not self._flying:
             self._ended(None)
 
