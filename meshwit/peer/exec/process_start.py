@@ -57,10 +57,16 @@ class StartedProcess(NamedTuple):
         lifeline: descriptor that is never written to; its end ends the process. -1 where the system has no such signal.
     """
 
-    popen: ChildProcess
+    child: ChildProcess
     to_worker: int
     from_worker: int
     lifeline: int
+
+    @property
+    def popen(self) -> subprocess.Popen[bytes]:
+        """The child, if it was started without a `Fork`."""
+        assert isinstance(self.child, subprocess.Popen)
+        return self.child
 
 
 _early: list[StartedProcess] = []

@@ -70,7 +70,7 @@ class WorkerProcess:
         self._lifeline = -1
         config = dict(config)
         started = self._start(config, directory)
-        self._popen, self._lifeline = started.popen, started.lifeline
+        self._popen, self._lifeline = started.child, started.lifeline
         self.start_watch = StartWatch(self.pid)
         threads = {} if pipe_threads is None else {"threads": pipe_threads}
         self._pipes = open_pipes(

@@ -67,7 +67,6 @@ class Sandbox(msgspec.Struct, frozen=True):
 
 @contextlib.contextmanager
 def _ending(started: process_start.StartedProcess) -> Iterator[subprocess.Popen[bytes]]:
-    assert isinstance(started.popen, subprocess.Popen)
     with started.popen:
         try:
             yield started.popen
