@@ -38,12 +38,12 @@ def await_idle(any_exist: Callable[[], bool], list_all: Callable[[], list[psutil
 
 
 def name_unfinished(processes: Sequence[psutil.Process]) -> str:
-    """The name of one that may have work left. A server never ends by itself, nor do its parents and children."""
+    """The name of one that may have work left. A server never ends by itself, nor do its children."""
     serving: set[int] = set()
     for process in processes:
         with contextlib.suppress(psutil.Error):
             if _is_server(process):
-                serving.update(member.pid for member in (process, *process.parents(), *SYSTEM.descendants(process.pid)))
+                serving.update(member.pid for member in (process, *SYSTEM.descendants(process.pid)))
     for process in reversed(select_living(processes)):
         with contextlib.suppress(psutil.Error):
             if process.pid not in serving:

@@ -104,9 +104,10 @@ def test_variables_of_tools_and_appended_files_count(shell):
     [
         ("data/1", 'ctypes.CDLL(None).open(f"data/{n}".encode(), 0)'),
         ("run1.bin", 'ctypes.CDLL(None).open(("run%d.bin" % n).encode(), 0)'),
+        ("data/1", "ctypes.CDLL(None).open(f\"data/{n}{open('data/conf').read()}\".encode(), 0)"),
         ("large", 'os.open("large", 0)'),
     ],
-    ids=["folder", "suffix", "large"],
+    ids=["folder", "suffix", "mixed", "large"],
 )
 def test_a_change_that_keeps_size_and_time_is_noticed(shell, file, descriptor):
     source = f"""
@@ -115,7 +116,7 @@ def test_a_change_that_keeps_size_and_time_is_noticed(shell, file, descriptor):
             return os.read({descriptor}, 1).decode(), uuid.uuid4().hex
         print(json.dumps(next(meshwit.map(read, [1], name="hidden", requires="home"))))
     """
-    write = f"mkdir -p data; echo $LETTER > {file}; truncate -s 20M {file}; touch -d 2020-01-01 {file};"
+    write = f"mkdir -p data; : >> data/conf; echo $LETTER > {file}; truncate -s 20M {file}; touch -d 2020-01-01 {file};"
     first = run(shell, source, f"LETTER=a; {write}")
     assert first[0] == "a" and run(shell, source) == first
     assert run(shell, source, f"LETTER=b; {write}")[0] == "b"

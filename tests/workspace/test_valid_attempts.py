@@ -447,3 +447,5 @@ def test_a_run_may_leave_its_server_running(shell, view):
     server = "python3 -u -m http.server -b 127.0.0.1 0 > {} & until test -s {}; do sleep 0.1; done"
     assert "were killed" in shell(f"MESHWIT_FILE_VIEW={view} meshwit each '{server}' ::: log").stderr
     assert shell.files()["log"].startswith(b"Serving")
+    followed = "(python3 -m http.server -b 127.0.0.1 0; touch {}) &"
+    assert "had to be killed" in shell(f"MESHWIT_FILE_VIEW={view} meshwit each '{followed}' ::: late", 1).stderr

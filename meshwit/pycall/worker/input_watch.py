@@ -9,6 +9,7 @@ import os
 import re
 import sys
 import threading
+import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -62,6 +63,7 @@ class InputWatch:
         self._written: set[str] = set()
         self._appended: set[str] = set()
         self._mentioned: set[str] = set()
+        self._started = time.time()
         self._patterns: set[str] = set()
         self._expanded: set[str] = set()
         self._contents: dict[str, tuple[str, str]] = {}
@@ -197,14 +199,15 @@ class InputWatch:
                 self._note_read(InputKind.STATUS, os.path.join(folder, name))
 
     def _note_matches(self, pattern: str) -> None:
-        """If the call was seen to use no match, native code may have used any."""
+        """Native code may have read any match, unless that is so new that it is an output of the map."""
         matches = list(itertools.islice(glob.iglob(pattern, recursive=True), _MATCHES_MAX))
-        files = set(filter(os.path.isfile, map(self._resolve, matches)))
-        if files.isdisjoint({*self._written, *self._appended, *(name for _, name in self._read)}):
-            for path in files:
-                self._note_read(InputKind.STATUS, path)
-            if len(matches) == _MATCHES_MAX:
-                self._read[InputKind.UNKNOWN, ""] = ABSENT
+        observed = {*self._written, *self._appended, *(name for _, name in self._read)}
+        for path in set(map(self._resolve, matches)) - observed:
+            with contextlib.suppress(OSError):
+                if os.path.isfile(path) and not self._started < os.path.getmtime(path) <= time.time():
+                    self._note_read(InputKind.STATUS, path)
+        if len(matches) == _MATCHES_MAX:
+            self._read[InputKind.UNKNOWN, ""] = ABSENT
 
     def _note_read(self, kind: InputKind, path: str) -> None:
         if not path or self._read.get((kind, path)):

@@ -22,7 +22,8 @@ from meshwit.system import SYSTEM
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-ANSWER_S: Final = 10.0
+ANSWER_S: Final = 3.0
+"""The pool's loop waits for this long. The start then fails, and is retried with new pipes and without the server."""
 _MESSAGE_BYTES: Final = 32
 
 
