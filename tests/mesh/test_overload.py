@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 
+import psutil
 import pytest
 
 from benchmarks.large_mesh import Workloads, start_mesh
@@ -39,6 +40,28 @@ def test_a_job_survives_repeated_stalls(made, kind, late):
         stall(made[late], seconds)
     work.check(kind, work.shell.finish(process).stdout)
     assert not any("is gone" in device.said() for device in made)
+
+
+def test_an_item_is_not_blamed_for_three_late_peers(made):
+    def find_runner():
+        waiting = [device for device in made[1:] if device not in late]
+        return next(
+            (d for d in waiting if any(p.nice() == 19 for p in psutil.Process(d.peer.pid).children(True))), None
+        )
+
+    shell, late = Workloads(made).shell, []
+    call = "meshwit.map(lambda n: os.nice(19) and time.sleep(8) or n, [42], requires='not home')"
+    process = shell.start(f'python -c "import meshwit, os, time; print(*{call})"')
+    try:
+        for _ in range(3):
+            late.append(wait_for(find_runner, "another peer runs the item"))
+            time.sleep(0.5)
+            Netlab.freeze(late[-1].peer.pid)
+        assert shell.finish(process).stdout == "42\n"
+    finally:
+        for device in late:
+            Netlab.thaw(device.peer.pid)
+    assert "is gone" not in made[0].said()
 
 
 def test_a_killed_peer_is_not_taken_for_a_late_one(made):
