@@ -7,6 +7,8 @@ from itertools import islice
 from pathlib import PurePath
 from typing import Final
 
+import msgspec
+
 from meshwit.blob import Blob
 from meshwit.model.display_text import one_line
 
@@ -51,6 +53,9 @@ def _describe(value: object, depth: int) -> str:
     if depth < _DEPTH_MAX and type(value) is dict:
         pairs = (f"{_describe(key, _DEPTH_MAX)}: {_describe(part, depth + 1)}" for key, part in value.items())
         return f"{{{_join(pairs)}}}"
+    if depth < _DEPTH_MAX and isinstance(value, msgspec.Struct):
+        fields = msgspec.structs.asdict(value).items()
+        return f"({_join(f'{name}: {_describe(part, depth + 1)}' for name, part in fields)})"
     return f"<{type(value).__name__}>"
 
 

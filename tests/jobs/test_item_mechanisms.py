@@ -6,12 +6,14 @@ import io
 import os
 import sys
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from meshwit.client.each.live_printing import PrintedStream
 from meshwit.files.live_output import OutputCursor, ProgramFiles, read_chunk
+from meshwit.model.input_text import describe_input
 from meshwit.peer.exec.dedicated.sandbox_pool import open_beneath
 from meshwit.peer.leader.steps.step_run import SCHEDULING
 from tests.peer.sched.grid_builder import Story
@@ -89,3 +91,8 @@ def test_attack_a_sandbox_names_another_file_as_its_output(tmp_path, name):
         assert file.read() == b"stdout"
     with pytest.raises((OSError, ValueError)):
         open_beneath(root, root / name)
+
+
+def test_a_struct_is_described_by_its_fields():
+    frame = msgspec.defstruct("InternalName", ["number", "scene"])(3, "a")
+    assert describe_input(frame) == "(number: 3, scene: 'a')"
