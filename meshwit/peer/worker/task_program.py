@@ -138,10 +138,12 @@ class TaskPrograms:
         granted = permissions_of(is_self=own, same_owner=same_person)
         controllers, activity, called = self._controllers(sent.get("task"), granted)
         runs_code = any(PICKLE in each.requires or RUNS_CODE in each.requires for each in called)
+        if (streamed := self._find_streamed(sent["task"])) is not None:
+            sent["captured"] = dataclasses.replace(sent["captured"], streamed=streamed)
         fields = {
             "controllers": controllers,
             "task": sent["task"],
-            "captured": dataclasses.replace(sent["captured"], streamed=self._find_streamed(sent["task"])),
+            "captured": sent["captured"],
             "device": self.device,
             "cores": max(0, opened.cores),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
