@@ -48,6 +48,7 @@ class CommandOptions(NamedTuple):
         in_place: run in the folder itself.
         allows_repeats: a run whose attempt is discarded may run again.
         local_paths: these are each device's own.
+        cache: restore the result of an earlier run whose inputs were the same, instead of running.
     """
 
     include: Sequence[str] = ()
@@ -56,6 +57,7 @@ class CommandOptions(NamedTuple):
     timeout_s: float | None = None
     allows_repeats: bool = True
     local_paths: tuple[bytes, ...] = ()
+    cache: bool = False
 
 
 class PreparedRun(NamedTuple):
