@@ -94,10 +94,10 @@ def _emulate(device: Device, speed: float, log: Path) -> None:
     wrapper.chmod(0o755)
     device.blender = str(wrapper)
     known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
-    for told in known.iterdir():  # what the wrapped Blender said; to ask it four times at once takes long
-        answer = json.loads(told.read_bytes())[installed_blenders()[0].command[-1]][1]
+    for reported in known.iterdir():  # what the wrapped Blender said; to ask it four times at once takes long
+        answer = json.loads(reported.read_bytes())[installed_blenders()[0].command[-1]][1]
         status = wrapper.stat()
-        own = device.folder / "cache" / "meshwit" / "programs" / told.name
+        own = device.folder / "cache" / "meshwit" / "programs" / reported.name
         own.parent.mkdir(parents=True, exist_ok=True)
         own.write_text(json.dumps({str(wrapper): [[status.st_size, status.st_mtime_ns], answer]}))
     measured = Measured(

@@ -57,8 +57,8 @@ def findings(device: Appliance) -> list[str]:
     said = device.run("doctor", "--json")
     with suppress(ValueError):
         found = json.loads(said.stdout)["findings"]
-        told = [each for each in found if each["do"] or each["what"][0].isdigit()]
-        return ["; ".join(filter(None, (each["state"], each["what"], each["why"], each["do"]))) for each in told]
+        reported = [each for each in found if each["do"] or each["what"][0].isdigit()]
+        return ["; ".join(filter(None, (each["state"], each["what"], each["why"], each["do"]))) for each in reported]
     return [said.stderr]
 
 
@@ -215,12 +215,12 @@ def play(event: str, whom: str, job_s: float, item_s: float) -> Story:
         runs = home.runs()
         began = min(run.began for run in runs)
         ideal_at = ideal_end(began, count, item_s, [each.name for each in home.devices[:DEVICES]], home.absences)
-        told = {f"doctor on {name}": each.result() for name, each in played.told.items()}
+        reported = {f"doctor on {name}": each.result() for name, each in played.told.items()}
         for device in home.devices:
             lines = device.read_log()[said.get(device.title, 0) :]
-            told[f"screen of {device.title}"] = lines.splitlines()
+            reported[f"screen of {device.title}"] = lines.splitlines()
     return Story(
-        event, whom, idle_until(runs, played.victim.name, back_at), ended_at - began, ideal_at - began, fault, told
+        event, whom, idle_until(runs, played.victim.name, back_at), ended_at - began, ideal_at - began, fault, reported
     )
 
 

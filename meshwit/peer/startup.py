@@ -172,7 +172,7 @@ async def running_parts(
             search = MeshSearch(home, profile, options, prompt, links, name or host_name())
             place = await search.enter()
             keeper.adopt(msgspec.structs.replace(place.membership, open=options.open))
-            prompt.say(place.told)
+            prompt.say(place.message)
             await search.confirm_ownership(place)
         called = member_name(name, place.membership.name, saved.freed_name)
         try:

@@ -24,9 +24,9 @@ def test_probes_report_in_order(tmp_path, monkeypatch):
         monkeypatch.setattr(probes, name, BRIEF)
     monkeypatch.setattr(probes, "COPY_BYTES_MAX", 1 << 20)
     monkeypatch.setattr(probes, "CREW_LIMIT_S", 60.0)
-    told = []
-    measured = measure(tmp_path / "new", lambda name, value: told.append((name, value is not None)))
-    assert told == [(name, ended) for name in CLASSES for ended in (False, True)]
+    reported = []
+    measured = measure(tmp_path / "new", lambda name, value: reported.append((name, value is not None)))
+    assert reported == [(name, ended) for name in CLASSES for ended in (False, True)]
     assert is_plausible(measured)
     assert measured.memory_gb_s > 0
     assert measured.disk_mb_s > 0

@@ -81,9 +81,9 @@ def test_growth_is_maximum_over_peers():
 
 
 def test_failed_run_is_reported():
-    told = losses.figures(losses.LOSSES["half"], [{"failed": "TimeoutError: it hangs"}])
-    assert told[0]["measured"] == "0 of 1"
-    assert "it hangs" in told[1]["what"]
+    reported = losses.figures(losses.LOSSES["half"], [{"failed": "TimeoutError: it hangs"}])
+    assert reported[0]["measured"] == "0 of 1"
+    assert "it hangs" in reported[1]["what"]
 
 
 @pytest.mark.long

@@ -113,7 +113,7 @@ def test_bash_completes_commands_after_the_installation(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("module", "told"),
+    ("module", "expected"),
     [
         ("raise RuntimeError('no such device')", "no such device"),
         ("", "has no attribute"),
@@ -125,7 +125,7 @@ def test_bash_completes_commands_after_the_installation(tmp_path):
         ),
     ],
 )
-def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, told):
+def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, expected):
     about = tmp_path / "site" / "broken-1.0.dist-info"
     about.mkdir(parents=True)
     (about / "METADATA").write_text("Metadata-Version: 2.1\nName: broken\nVersion: 1.0\n")
@@ -139,7 +139,7 @@ def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, 
     assert "Grid" in done.stdout
     (line,) = done.stderr.splitlines()[:-1]
     assert line.startswith("the controller broken_controller:Broken is disabled until it is fixed: ")
-    assert told in line
+    assert expected in line
 
     alone = {"PYTHONPATH": path, "MESHWIT_HOME": str(tmp_path / "home"), "MESHWIT_MULTICAST": "off"}
     try:
@@ -149,8 +149,10 @@ def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, 
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no such device, and no way to close a stream")
-@pytest.mark.parametrize(("redirection", "code", "told"), [(">/dev/full", 1, "No space left"), (">&-", 0, "completed")])
-def test_unwritable_output_is_not_reported_as_bug(tmp_path, redirection, code, told):
+@pytest.mark.parametrize(
+    ("redirection", "code", "expected"), [(">/dev/full", 1, "No space left"), (">&-", 0, "completed")]
+)
+def test_unwritable_output_is_not_reported_as_bug(tmp_path, redirection, code, expected):
     if "full" in redirection and not os.path.exists("/dev/full"):
         pytest.skip("no /dev/full")
     (tmp_path / "job.wit").write_text('Job:A() { String:text = "x"; Trace(text); }')
@@ -159,7 +161,7 @@ def test_unwritable_output_is_not_reported_as_bug(tmp_path, redirection, code, t
     done = subprocess.run(command, shell=True, cwd=tmp_path, env=environment(), stderr=subprocess.PIPE, text=True)
 
     assert done.returncode == code, done.stderr
-    assert told in done.stderr
+    assert expected in done.stderr
     assert "bug" not in done.stderr
     assert ("the destination disk is full: free some space" in done.stderr) == ("full" in redirection)
 

@@ -271,8 +271,10 @@ def test_caller_without_peer_reports_running_alone(pair, tmp_path, installed):
     lone.up("--new")
     lone.run_ok("down")
     command = [sys.executable, "-c", "import meshwit; [meshwit.Executor().submit(int).result() for _ in range(2)]"]
-    told = [subprocess.run(command, env=each.environment, capture_output=True, check=True) for each in (pair[1], lone)]
-    assert [each.stderr.count(b"the program works alone") for each in told] == [1, 0]
+    reported = [
+        subprocess.run(command, env=each.environment, capture_output=True, check=True) for each in (pair[1], lone)
+    ]
+    assert [each.stderr.count(b"the program works alone") for each in reported] == [1, 0]
 
 
 def test_here_runs_locally(pair, work):

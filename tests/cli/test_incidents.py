@@ -32,9 +32,9 @@ def failed(item: int, peer: str = "den", *, retried: bool = False) -> events.Ite
     return events.ItemFailed(at=0.0, failure=failure, retried=retried)
 
 
-def incidents(*told: events.JobEvent) -> Incidents:
+def incidents(*reported: events.JobEvent) -> Incidents:
     noted = Incidents(QuietWatcher())
-    for event in told:
+    for event in reported:
         noted(event)
     return noted
 
@@ -216,8 +216,8 @@ def test_per_folder_file_counts_are_accepted():
 
 
 def test_skip_counts_once_per_iteration_across_leaders():
-    told = [msgspec.structs.replace(failed(1), number=(epoch << 32) + 1) for epoch in (1, 2, 2, 3)]
-    assert [incidents(*told[:count]).skipped_count for count in (1, 2, 3, 4)] == [1, 1, 2, 2]
+    reported = [msgspec.structs.replace(failed(1), number=(epoch << 32) + 1) for epoch in (1, 2, 2, 3)]
+    assert [incidents(*reported[:count]).skipped_count for count in (1, 2, 3, 4)] == [1, 1, 2, 2]
 
 
 def test_inputs_beside_log_are_not_stale_results(cli, script):

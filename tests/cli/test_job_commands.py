@@ -80,11 +80,11 @@ def test_overview_needs_peer(jobs):
 
 def test_status_summary(served, capsys):
     status("main")
-    told = capsys.readouterr().out
+    output = capsys.readouterr().out
 
     for text in ("Main of job.wit", "a1b2c3", "running, 4.5 s", "3 of 8", "den 2, otter 1"):
-        assert text in told
-    assert "standbys" not in told
+        assert text in output
+    assert "standbys" not in output
 
 
 def test_status_problems_have_hints():
@@ -96,8 +96,8 @@ def test_status_problems_have_hints():
     assert "nobody" in lost and "meshwit resume cc33" in lost
 
     led = status_lines(JobView(id="a1", name="Main", leader="den", standbys=["otter", "vm"], submitter="laptop"))
-    told = {name.strip(): text.strip() for name, text in (line.split("  ", 1) for line in led)}
-    assert (told["leader"], told["standbys"]) == ("den", "otter, vm")
+    reported = {name.strip(): text.strip() for name, text in (line.split("  ", 1) for line in led)}
+    assert (reported["leader"], reported["standbys"]) == ("den", "otter, vm")
     assert any("laptop" in line for line in led)
 
 
@@ -122,8 +122,8 @@ def test_status_escapes_control_characters():
 def test_a_status_as_json(served, capsys):
     status("letters", as_json=True)
 
-    told = json.loads(capsys.readouterr().out)
-    assert (told["state"], told["held_question"]) == ("held", HELD.held_question)
+    output = json.loads(capsys.readouterr().out)
+    assert (output["state"], output["held_question"]) == ("held", HELD.held_question)
 
 
 # --- attach ------------------------------------------------------------------------------------------------------
@@ -141,10 +141,10 @@ def test_attach_prints_results_like_run(jobs, served, tmp_path, capsys):
     jobs.on_attach = tell
     assert code_of(attach, "a1b", out=tmp_path / "out") is ExitCode.COMPLETED
 
-    told = capsys.readouterr()
-    assert told.out.startswith("picture = ")
-    assert told.out.endswith("returned = 21\n")
-    assert "on its way" in told.err and "completed in" in told.err
+    output = capsys.readouterr()
+    assert output.out.startswith("picture = ")
+    assert output.out.endswith("returned = 21\n")
+    assert "on its way" in output.err and "completed in" in output.err
     assert (tmp_path / "out" / "picture.png").read_bytes() == b"bytes"
 
 
@@ -154,8 +154,8 @@ def test_failed_job_shows_statement(jobs, served, capsys):
     jobs.on_attach = lambda job: job.end(failed)
     assert code_of(attach, "Main") is ExitCode.FAILED
 
-    told = capsys.readouterr().err
-    assert "error[WIT500]: broken" in told and "job.wit:1:" in told
+    output = capsys.readouterr().err
+    assert "error[WIT500]: broken" in output and "job.wit:1:" in output
 
 
 def test_ctrl_c_detaches_with_hint(jobs, served, capsys):
@@ -164,10 +164,10 @@ def test_ctrl_c_detaches_with_hint(jobs, served, capsys):
 
     assert jobs.attached[0].left.wait(20)
     assert jobs.attached[0].asked == []
-    told = capsys.readouterr()
-    assert told.out == ""
+    output = capsys.readouterr()
+    assert output.out == ""
     for command in ("attach", "result", "cancel"):
-        assert f"meshwit {command} a1b2c3" in told.err
+        assert f"meshwit {command} a1b2c3" in output.err
 
 
 def test_json_watch_prints_events_then_outcome(jobs, served, capsys):
@@ -183,10 +183,12 @@ def test_json_watch_prints_events_then_outcome(jobs, served, capsys):
     assert (last["event"], last["state"], last["id"], last["variables"]["n"]) == ("outcome", "completed", "a1b2c3", 21)
 
 
-@pytest.mark.parametrize(("name", "told"), [("Lost", "it has no leader"), ("Letters", "did item 4 of Mail.Send run")])
+@pytest.mark.parametrize(
+    ("name", "expected"), [("Lost", "it has no leader"), ("Letters", "did item 4 of Mail.Send run")]
+)
 @pytest.mark.parametrize("command", [attach, result])
-def test_cannot_follow_leaderless_job(served, jobs, command, name, told):
-    with pytest.raises(CommandError, match=told) as error:
+def test_cannot_follow_leaderless_job(served, jobs, command, name, expected):
+    with pytest.raises(CommandError, match=expected) as error:
         command(name)
 
     assert "meshwit resume" in error.value.hint
@@ -221,8 +223,8 @@ def test_attack_path_in_result_name(jobs, served, tmp_path, capsys):
     assert written == []
     assert (tmp_path / "a" / "b" / "out" / "fine.png").read_bytes() == b"bytes"
     assert not list((tmp_path / "a").glob("*evil*"))
-    told = capsys.readouterr()
-    assert "evil" not in told.out and "\x1b" not in told.out + told.err
+    output = capsys.readouterr()
+    assert "evil" not in output.out and "\x1b" not in output.out + output.err
 
 
 # --- result ------------------------------------------------------------------------------------------------------
@@ -231,17 +233,17 @@ def test_attack_path_in_result_name(jobs, served, tmp_path, capsys):
 def test_result_of_finished_job(served, jobs, capsys):
     assert code_of(result, "Other") is ExitCode.COMPLETED
 
-    told = capsys.readouterr()
-    assert told.out == "returned = 21\n"
-    assert "completed in 1 min 10 s" in told.err
+    output = capsys.readouterr()
+    assert output.out == "returned = 21\n"
+    assert "completed in 1 min 10 s" in output.err
     assert jobs.attached[0].id == "a1ff00"
 
 
 def test_select_one_result(served, capsys):
     assert code_of(result, "Other", only=["n"], as_json=True) is ExitCode.COMPLETED
 
-    told = json.loads(capsys.readouterr().out)
-    assert (told["variables"], told["returned"]) == ({"n": 21}, [])
+    output = json.loads(capsys.readouterr().out)
+    assert (output["variables"], output["returned"]) == ({"n": 21}, [])
 
 
 def test_unknown_result_name(served):
@@ -277,9 +279,9 @@ def test_pause_and_cancel_reach_the_job(served, jobs, capsys):
     pause("Main")
     cancel("Main", as_json=True)
 
-    told = capsys.readouterr()
-    assert "meshwit resume a1b2c3" in told.err
-    assert json.loads(told.out) == {"cancelled": "Main", "id": "a1b2c3"}
+    output = capsys.readouterr()
+    assert "meshwit resume a1b2c3" in output.err
+    assert json.loads(output.out) == {"cancelled": "Main", "id": "a1b2c3"}
     assert [one.asked for one in jobs.attached] == [["pause"], ["cancel"]]
 
 

@@ -91,18 +91,18 @@ def test_notices_follow_table(ask, peer):
         Finding(state="fail", what="identity: a copy runs", why="a disk was copied", do="leave on the copy"),
     ]
 
-    told = ask("peers").stderr.splitlines()
+    output = ask("peers").stderr.splitlines()
 
-    assert "membership: otter refuses this device: it gets no work; join again" in told
-    assert "identity: a copy runs: a disk was copied; leave on the copy" in told
+    assert "membership: otter refuses this device: it gets no work; join again" in output
+    assert "identity: a copy runs: a disk was copied; leave on the copy" in output
 
 
 def test_peers_as_json(ask):
-    told = json.loads(ask("peers", "--json").stdout)
+    output = json.loads(ask("peers", "--json").stdout)
 
-    assert told["mesh"]["name"] == "anna@den"
-    assert [peer["name"] for peer in told["peers"]] == ["den", "otter", "otto"]
-    assert told["peers"][1]["battery"] == 0.8
+    assert output["mesh"]["name"] == "anna@den"
+    assert [peer["name"] for peer in output["peers"]] == ["den", "otter", "otto"]
+    assert output["peers"][1]["battery"] == 0.8
 
 
 def test_device_names_are_sanitized(ask, peer):
@@ -373,19 +373,19 @@ def test_interrupt_at_prompt_is_not_usage_error(monkeypatch, capsys):
     for at_terminal, code in ((True, 130), (False, 2)):
         monkeypatch.setattr("sys.stdin", io.StringIO())
         monkeypatch.setattr(sys.stdin, "isatty", lambda at_terminal=at_terminal: at_terminal)
-        with pytest.raises(CommandError, match="nothing was done") as told:
+        with pytest.raises(CommandError, match="nothing was done") as raised:
             require_confirmation("sure?", False)
-        assert told.value.code == code
+        assert raised.value.code == code
     assert capsys.readouterr().err == "\n\n"
 
 
 def test_rest_device_temporarily(ask, peer):
     assert ask("rest").returncode == 0
-    told = json.loads(ask("rest", "90min", "--json").stdout)
+    output = json.loads(ask("rest", "90min", "--json").stdout)
     assert ask("rest", "--end").returncode == 0
     assert ask("rest", "soon").returncode == 2
     assert peer.asked == ["rest 3600", "rest 5400", "rest 0"]
-    assert told == {"rests_s": 5400.0, "text": "den works for no other device"}
+    assert output == {"rests_s": 5400.0, "text": "den works for no other device"}
 
 
 def test_declare_common_owner(ask, peer):
@@ -409,15 +409,15 @@ def test_declare_common_owner(ask, peer):
 def test_attack_ownership_claim_needs_confirmation(ask, peer):
     """Whoever means this device alone, by `meshwit mine`, does not let another one in that has said so just before."""
     peer.offers = [OfferView(id=OTTER.id, name="otter"), OfferView(id=OTTO.id, name="otto;reboot", person="eve")]
-    told = [
+    reported = [
         "otter says that it is yours, like this device; if so: meshwit mine otter",
         f"otto;reboot says that it is yours, like this device; if so: meshwit mine {OTTO.id}",
     ]
-    assert ask("peers").stderr.splitlines()[-2:] == told
+    assert ask("peers").stderr.splitlines()[-2:] == reported
     for offers in (peer.offers, peer.offers[:1]):
         peer.offers = offers
         done = ask("mine")
-        assert done.returncode == 2 and told[0] in done.stderr
+        assert done.returncode == 2 and reported[0] in done.stderr
     assert peer.asked == []
 
 
@@ -431,10 +431,10 @@ def test_ownership_prompt_on_terminal(ask, peer, tmp_path, answer, asked):
     command = [sys.executable, "-m", "meshwit", "mine", "--home", str(tmp_path / "home")]
     with subprocess.Popen(command, env=environment(), stdin=theirs, stderr=subprocess.PIPE) as process:
         os.write(ours, answer)
-        _, told = process.communicate(timeout=60)
+        _, reported = process.communicate(timeout=60)
     os.close(ours)
     os.close(theirs)
-    assert b"does `meshwit peer` on otter show ott4-bbbb, too?" in told
+    assert b"does `meshwit peer` on otter show ott4-bbbb, too?" in reported
     assert peer.asked == asked
 
 

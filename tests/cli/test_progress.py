@@ -142,7 +142,7 @@ def test_trace_is_sanitized():
 def test_remote_messages_are_sanitized():
     bad = "\x1b[2J\nx"
     state = ProgressState()
-    told = [
+    reported = [
         state.fold(event)
         for event in (
             events.JobStarted(at=1, job=bad, workers=1),
@@ -154,7 +154,7 @@ def test_remote_messages_are_sanitized():
     ]
     lanes = [format_lane(events.Lane(0, "running", bad)), format_lane(events.Lane(0, bad))]
 
-    for text in (*told, *lanes, state.job, format_step(state.steps[1])):
+    for text in (*reported, *lanes, state.job, format_step(state.steps[1])):
         assert "\x1b" not in text and "\n" not in text
 
 

@@ -150,7 +150,7 @@ def test_stdin_is_a_script(cli):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "expected"),
     [
         (["job.wit"], "numbers"),
         (["job.wit", "--numbers", "many"], "numbers"),
@@ -168,13 +168,13 @@ def test_stdin_is_a_script(cli):
         (["job.wit", "--numbers", "1", "--watch", "--quiet"], "cannot be used together"),
     ],
 )
-def test_usage_error_has_no_traceback(cli, script, arguments, told):
+def test_usage_error_has_no_traceback(cli, script, arguments, expected):
     script(SUM)
 
     done = cli("run", *arguments)
 
     assert done.returncode == 2, done.stderr
-    assert told in done.stderr
+    assert expected in done.stderr
     assert "Traceback" not in done.stderr
     assert done.stdout == ""
 

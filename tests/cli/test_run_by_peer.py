@@ -105,9 +105,9 @@ def test_non_leading_peer_is_bypassed_with_notice(options, tmp_path, capsys):
     with ServedJobs(tmp_path / "home", None):
         assert run_script(options) is ExitCode.COMPLETED
 
-    told = capsys.readouterr()
-    assert "returned = 4\n" in told.out
-    assert "leads no jobs" in told.err
+    output = capsys.readouterr()
+    assert "returned = 4\n" in output.out
+    assert "leads no jobs" in output.err
 
 
 def test_without_a_peer_it_runs_here(options, capsys):
@@ -180,14 +180,14 @@ def test_peer_refusal_fails_command(jobs, options, tmp_path):
 
     with ServedJobs(tmp_path / "home", jobs):
         jobs.on_submit = refuse(PeerError("it rests", "wake it"))
-        with pytest.raises(CommandError, match="it rests") as told:
+        with pytest.raises(CommandError, match="it rests") as raised:
             run_script(options)
-        assert (told.value.code, told.value.hint) == (ExitCode.FAILED, "wake it")
+        assert (raised.value.code, raised.value.hint) == (ExitCode.FAILED, "wake it")
         jobs.on_submit = refuse(ValueError("parameter `n` is wrong"))
-        with pytest.raises(CommandError, match="parameter `n` is wrong") as told:
+        with pytest.raises(CommandError, match="parameter `n` is wrong") as raised:
             run_script(options)
-        assert told.value.code is ExitCode.USAGE
-        assert "--numbers" in told.value.hint
+        assert raised.value.code is ExitCode.USAGE
+        assert "--numbers" in raised.value.hint
 
 
 def test_errors_that_only_the_peer_finds_are_shown(jobs, options, tmp_path, capsys):
@@ -198,9 +198,9 @@ def test_errors_that_only_the_peer_finds_are_shown(jobs, options, tmp_path, caps
     with ServedJobs(tmp_path / "home", jobs):
         assert run_script(options) is ExitCode.SCRIPT_ERRORS
 
-    told = capsys.readouterr().err
-    assert "error[WIT203]: unknown activity `A.B`" in told
-    assert "different controllers" in told
+    output = capsys.readouterr().err
+    assert "error[WIT203]: unknown activity `A.B`" in output
+    assert "different controllers" in output
 
 
 def test_newly_installed_controller_runs_in_process(jobs, tmp_path, cli, script):
@@ -225,10 +225,10 @@ def test_remote_only_controller_is_named(jobs, options, tmp_path, capsys):
         served.peer.known = [DEN, otter]
         assert run_script(options) is ExitCode.SCRIPT_ERRORS
 
-    told = capsys.readouterr().err
-    assert "otter has the controller Weather 1.4, which is not installed here" in told
-    assert "Paint" not in told
-    assert "did you mean `StringCollection`" not in told
+    output = capsys.readouterr().err
+    assert "otter has the controller Weather 1.4, which is not installed here" in output
+    assert "Paint" not in output
+    assert "did you mean `StringCollection`" not in output
 
 
 @pytest.mark.parametrize(
@@ -251,9 +251,9 @@ def test_missing_constructor_lists_holders_and_suggestion(jobs, options, tmp_pat
         served.peer.known = [DEN, msgspec.structs.replace(OTTER, controllers={"meshwit_weather:Weather": "1.4"})]
         assert run_script(options) is ExitCode.SCRIPT_ERRORS
 
-    told = capsys.readouterr().err
-    assert "otter has the controller Weather 1.4, which is not installed here" in told
-    assert "did you mean `String`?" in told
+    output = capsys.readouterr().err
+    assert "otter has the controller Weather 1.4, which is not installed here" in output
+    assert "did you mean `String`?" in output
 
 
 def test_stopped_peer_without_successor_fails_command(jobs, options, tmp_path, monkeypatch):
@@ -263,12 +263,12 @@ def test_stopped_peer_without_successor_fails_command(jobs, options, tmp_path, m
     with ServedJobs(tmp_path / "home", jobs) as served:
         stopping = threading.Thread(target=lambda: begun.wait(20) and served.stop())
         stopping.start()
-        with pytest.raises(CommandError, match="the peer of this device has stopped") as told:
+        with pytest.raises(CommandError, match="the peer of this device has stopped") as raised:
             run_script(options)
         stopping.join()
 
-    assert told.value.code is ExitCode.FAILED
-    assert "meshwit attach a1b2c3" in told.value.hint
+    assert raised.value.code is ExitCode.FAILED
+    assert "meshwit attach a1b2c3" in raised.value.hint
 
 
 def test_follows_job_through_another_local_peer(jobs, options, tmp_path, monkeypatch, capsys):
@@ -289,10 +289,10 @@ def test_follows_job_through_another_local_peer(jobs, options, tmp_path, monkeyp
         assert run_script(options) is ExitCode.COMPLETED
         stopping.join()
 
-    told = capsys.readouterr()
-    assert told.out == "returned = 5\n"
+    output = capsys.readouterr()
+    assert output.out == "returned = 5\n"
     for line in ("looking for the job elsewhere", "found the job again", "otter leads the job now"):
-        assert told.err.count(line) == 1
+        assert output.err.count(line) == 1
     assert jobs.led[0].asked == []
 
 
@@ -313,10 +313,10 @@ def test_held_job_fails_with_hint(jobs, options, tmp_path, capsys):
     with ServedJobs(tmp_path / "home", jobs):
         assert run_script(options) is ExitCode.FAILED
 
-    told = capsys.readouterr().err
-    assert "did item 4 of Mail.Send run?" in told
-    assert "meshwit resume a1b2c3 --again" in told and "meshwit resume a1b2c3 --skip" in told
-    assert "held after" in told
+    output = capsys.readouterr().err
+    assert "did item 4 of Mail.Send run?" in output
+    assert "meshwit resume a1b2c3 --again" in output and "meshwit resume a1b2c3 --skip" in output
+    assert "held after" in output
 
 
 # --- left to the mesh --------------------------------------------------------------------------------------------
@@ -327,13 +327,13 @@ def test_detach_prints_job_id(jobs, options, tmp_path, capsys):
     detached = options._replace(detach=True, keep_s=7200.0, standbys=3)
     with ServedJobs(tmp_path / "home", jobs):
         assert run_script(detached) is ExitCode.COMPLETED
-        told = capsys.readouterr()
+        output = capsys.readouterr()
         assert run_script(detached._replace(as_json=True, quiet=True)) is ExitCode.COMPLETED
         assert jobs.led[0].left.wait(20)
 
-    assert told.out == "a1b2c3\n"
+    assert output.out == "a1b2c3\n"
     for command in ("attach", "result", "cancel"):
-        assert f"meshwit {command} a1b2c3" in told.err
+        assert f"meshwit {command} a1b2c3" in output.err
     as_json = capsys.readouterr()
     assert (json.loads(as_json.out), as_json.err) == ({"state": "running", "id": "a1b2c3"}, "")
     assert jobs.led[0].asked == []

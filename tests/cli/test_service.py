@@ -268,8 +268,8 @@ def test_status_reflects_peer_on_macos_and_windows(system, capsys, platform, ans
     except click.exceptions.Exit as end:
         code = end.exit_code
 
-    told = json.loads(capsys.readouterr().out)
-    assert (told["installed"], told["running"], code) == (True, running, 0 if running else 1)
+    output = json.loads(capsys.readouterr().out)
+    assert (output["installed"], output["running"], code) == (True, running, 0 if running else 1)
 
 
 def test_a_service_keeps_the_variables_that_configure_a_peer(monkeypatch):

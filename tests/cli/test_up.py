@@ -393,18 +393,18 @@ def test_background_log_is_rotated(home):
 
 
 def test_background_error_is_propagated(home):
-    with pytest.raises(CommandError) as told:
+    with pytest.raises(CommandError) as raised:
         start_in_background(UpOptions(home=home), background(home, "fails"))
 
-    assert (told.value.message, told.value.hint) == ("the port 7946 is taken", "take another: --port 7947")
-    assert told.value.code == ExitCode.FAILED
+    assert (raised.value.message, raised.value.hint) == ("the port 7946 is taken", "take another: --port 7947")
+    assert raised.value.code == ExitCode.FAILED
 
 
 def test_a_bug_in_the_background_process_is_shown(home):
-    with pytest.raises(CommandError, match="bug in meshwit") as told:
+    with pytest.raises(CommandError, match="bug in meshwit") as raised:
         start_in_background(UpOptions(home=home), background(home, "breaks"))
 
-    assert told.value.code == ExitCode.BUG
+    assert raised.value.code == ExitCode.BUG
 
 
 def test_background_start_is_non_interactive(home, capsys):

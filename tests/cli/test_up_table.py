@@ -68,8 +68,8 @@ def test_a_narrow_screen_has_fewer_columns():
 
 def test_ownership_claims_are_shown():
     asked = msgspec.structs.replace(MESH, offers=[OfferView(id=OTTER.id, name="otter")])
-    told = "otter says that it is yours, like this device; if so: meshwit mine otter"
-    assert drawn(asked, [DEN, OTTER], 120)[-2] == told
+    reported = "otter says that it is yours, like this device; if so: meshwit mine otter"
+    assert drawn(asked, [DEN, OTTER], 120)[-2] == reported
 
 
 def test_notices_precede_table_untruncated():
@@ -77,13 +77,13 @@ def test_notices_precede_table_untruncated():
         Finding(state="fail", what="membership: otter refuses this device", why="it gets no work", do="join again"),
         Finding(state="fail", what="identity: a copy runs", why="a disk was copied", do="leave on the copy"),
     ]
-    told = [
+    reported = [
         "membership: otter refuses this device: it gets no work; join again",
         "identity: a copy runs: a disk was copied; leave on the copy",
     ]
     mesh = msgspec.structs.replace(MESH, notices=notices)
-    assert drawn(mesh, [DEN], 120)[1:3] == told
-    assert "".join(told).replace(" ", "") in "".join(drawn(mesh, [DEN], 50)).replace(" ", "")
+    assert drawn(mesh, [DEN], 120)[1:3] == reported
+    assert "".join(reported).replace(" ", "") in "".join(drawn(mesh, [DEN], 50)).replace(" ", "")
 
 
 def test_commands_are_never_truncated():

@@ -191,12 +191,12 @@ for value in (1, 222):
 """
 EDITED = """
 import importlib, logging, pathlib, helpers
-told = []
-logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
+logged = []
+logging.getLogger("meshwit").addFilter(lambda record: logged.append(record.getMessage()))
 assert list(meshwit.Executor().map(helpers.count, [[]], [0])) == [1]
 pathlib.Path("helpers.py").write_text("import time\\ndef count(*_): return time.sleep(0.05) or 22")
 assert set(meshwit.Executor().map(helpers.count, [[]] * 24, range(24))) == {1}
-assert len(told) == 1 and "helpers.py has changed" in told[0], told
+assert len(logged) == 1 and "helpers.py has changed" in logged[0], logged
 importlib.reload(helpers)
 with meshwit.Executor(max_tasks_per_child=1) as executor:
     assert executor.submit(helpers.count).result() == 22
@@ -205,15 +205,15 @@ with meshwit.Executor(max_tasks_per_child=1) as executor:
 """
 TAKEN_BEFORE = """
 import importlib, logging, pathlib
-told = []
-logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
+logged = []
+logging.getLogger("meshwit").addFilter(lambda record: logged.append(record.getMessage()))
 pathlib.Path("top.py").write_text("from helpers import count")
 import helpers, top
 list(meshwit.map(abs, [1]))
 pathlib.Path("helpers.py").write_text("def count(*_): return 22")
 importlib.reload(helpers)
 list(meshwit.map(abs, [1]))
-assert told == ["top has the old helpers.count, and tasks get the new one: reload top too"], told
+assert logged == ["top has the old helpers.count, and tasks get the new one: reload top too"], logged
 """
 ALIASED = """
 import pathlib

@@ -319,8 +319,8 @@ def test_tasks_see_local_module_values(program: Path, by_peer: bool) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
         done = run_program(program, CHANGING)
     assert done.returncode == 0, done.stderr
-    [told] = done.stderr.splitlines()
-    assert "conf.LATE" in told and "cannot pickle" in told
+    [reported] = done.stderr.splitlines()
+    assert "conf.LATE" in reported and "cannot pickle" in reported
 
 
 CACHED = """

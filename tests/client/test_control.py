@@ -39,10 +39,10 @@ try:
     assert job.result(60).state == "failed"
     pathlib.Path("a").write_text("there")
     assert control.resume(job.id).result(60).variables["t"] == ["there"]
-    told = list(meshwit.attach(job.id).events())
-    assert isinstance(told[-1], Completed), told
-    assert list(meshwit.attach(job.id).events(after=told[-1].number - 1)) == told[-1:]
-    assert not list(meshwit.attach(job.id).events(after=told[-1].number))
+    reported = list(meshwit.attach(job.id).events())
+    assert isinstance(reported[-1], Completed), reported
+    assert list(meshwit.attach(job.id).events(after=reported[-1].number - 1)) == reported[-1:]
+    assert not list(meshwit.attach(job.id).events(after=reported[-1].number))
 
     async def main():
         assert [each.name for each in await aio.peers()] == ["desk"]

@@ -41,10 +41,10 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServedEngine]:
 
 def test_submit_yields_events_and_outcome(served):
     job = meshwit.submit(SCRIPT, words=["a", "b"])
-    told = list(job.events())
+    reported = list(job.events())
     assert job.result(PATIENCE_S).returned == [["A", "B"]] and job.done()
-    assert isinstance(told[0], events.JobStarted) and isinstance(told[-1], events.Completed)
-    assert list(job.events()) == told
+    assert isinstance(reported[0], events.JobStarted) and isinstance(reported[-1], events.Completed)
+    assert list(job.events()) == reported
 
 
 def test_callback_filters_events_by_kind(served):
@@ -92,11 +92,11 @@ def test_look_up_and_control_job(served):
 def test_jobs_are_awaited(served):
     async def main():
         job = meshwit.submit(SCRIPT, words=["a"])
-        told = [event async for event in job]
-        return told, await job
+        reported = [event async for event in job]
+        return reported, await job
 
-    told, outcome = asyncio.run(main())
-    assert isinstance(told[-1], events.Completed) and outcome.returned == [["A"]]
+    reported, outcome = asyncio.run(main())
+    assert isinstance(reported[-1], events.Completed) and outcome.returned == [["A"]]
 
 
 def test_list_peers(served):

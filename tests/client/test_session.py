@@ -239,11 +239,11 @@ def test_cancel_during_async_start_leaves_no_job():
 def test_events_are_ordered(session):
     watched = Watched(session, GRID, 50)
     watched.ends()
-    told = [type(event).__name__ for event in watched.seen]
-    assert told[0] == "JobStarted"
-    assert told[-1] == "Completed"
+    reported = [type(event).__name__ for event in watched.seen]
+    assert reported[0] == "JobStarted"
+    assert reported[-1] == "Completed"
     order = [
-        told.index(kind) for kind in ("JobStarted", "StepStarted", "Progressed", "Traced", "Returned", "Completed")
+        reported.index(kind) for kind in ("JobStarted", "StepStarted", "Progressed", "Traced", "Returned", "Completed")
     ]
     assert order == sorted(order)
     assert all(a.at <= b.at for a, b in itertools.pairwise(watched.seen))

@@ -152,15 +152,15 @@ def test_activity_reports_progress(scripts):
 
 
 def test_excess_progress_warns_and_is_clamped(tmp_path):
-    told = []
-    context = Context(None, [], tmp_path, progress=told.append)
+    reported = []
+    context = Context(None, [], tmp_path, progress=reported.append)
     for fraction in (0, 0.5, 1):
         context.progress(fraction)
     with pytest.warns(UserWarning, match="from 0 to 1, not 40"):
         context.progress(40)
     context.progress(-1)  # a second warning would be an error
     context.progress(float("nan"))
-    assert told == [0, 0.5, 1, 1, 0, 0]
+    assert reported == [0, 0.5, 1, 1, 0, 0]
 
 
 def test_context_method_is_directly_callable(tmp_path):

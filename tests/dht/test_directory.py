@@ -301,10 +301,10 @@ def test_gossip_updates_contacts():
 def test_neighbours_are_the_closest_and_some_of_the_rest():
     async def story(mesh: Mesh):
         peers = await mesh.grow(30)
-        told = peers[0].directory.neighbours(10)
+        reported = peers[0].directory.neighbours(10)
         known = peers[0].directory.protocol.router.find_neighbors(peers[0].contact, 5)
-        assert [peer for peer, _ in told[:5]] == [each.peer for each in known]
-        assert len(set(told)) == 10
+        assert [peer for peer, _ in reported[:5]] == [each.peer for each in known]
+        assert len(set(reported)) == 10
         assert peers[0].directory.neighbours(0) == []
 
     play(story, Mesh())

@@ -175,16 +175,16 @@ def test_replies_fit_one_datagram():
             payload = b"x" * (900 if number % 3 == 0 else 60)
             keeper.directory.storage.store(key_of("capability:c"), peer.record("capability:c", payload), 0)
         assert keeper.directory.storage.owners(key_of("capability:c")) == 64
-        offset, told = 0, set()
+        offset, reported = 0, set()
         while True:
             request = FindValue(asker.contact.id, key_of("capability:c"), 7, offset)
             answer = await asker.directory.protocol.ask(keeper.contact, request)
-            told |= {each.key for each in answer.records}
+            reported |= {each.key for each in answer.records}
             assert answer.owners == 64
             if not answer.next:
                 break
             offset = answer.next
-        assert len(told) == 64
+        assert len(reported) == 64
         nodes = await asker.directory.protocol.ask(keeper.contact, FindNode(asker.contact.id, bytes(20)))
         assert len(nodes) == 20
         assert max(map(len, asker.seen)) <= 1200
@@ -212,7 +212,7 @@ def test_implausible_contacts_are_ignored():
         one, two = mesh.add(), mesh.add()
         one.directory.add_contact(two.id, two.address)
         mesh.outsiders.add("a" * 32)
-        told = [
+        reported = [
             NodeAddress(b"short", bytes(4), 7),
             NodeAddress(one.contact.id, b"\x0a\x00\x00\x09", 7),
             NodeAddress(b"n" * 20, b"\x0a\x00\x00\x09", 0),
@@ -224,7 +224,7 @@ def test_implausible_contacts_are_ignored():
             NodeAddress(two.contact.id, b"\x0a\x09\x09\x09", 7),
             NodeAddress(b"m" * 20, b"\x0a\x00\x00\x09", 7),
         ]
-        learned = one.directory.protocol.usable_contacts(told)
+        learned = one.directory.protocol.usable_contacts(reported)
         assert [(each.id, each.address) for each in learned] == [
             (two.contact.id, two.address),
             (b"m" * 20, ("10.0.0.9", 7)),

@@ -52,8 +52,8 @@ def test_fixes_wrong_neighbours():
             for index, table in enumerate((theirs, ours)):
                 known = [node for bucket in table.buckets for node in bucket.get_nodes()]
                 closest = sorted(known, key=target.distance_to)[:8]
-                told = table.find_neighbors(target)
-                wrong[index] += [each.id for each in told] != [each.id for each in closest]
+                reported = table.find_neighbors(target)
+                wrong[index] += [each.id for each in reported] != [each.id for each in closest]
         return wrong[0], wrong[1]
 
     theirs, ours = asyncio.run(asked())

@@ -58,10 +58,10 @@ class Figures(NamedTuple):
     runs: int
 
     def __str__(self) -> str:
-        told = ", ".join(f"{count} x {kind}" for kind, count in self.disturbances.items())
+        reported = ", ".join(f"{count} x {kind}" for kind, count in self.disturbances.items())
         return (
             f"{self.jobs} jobs in {self.seconds:.0f} s ({self.jobs / self.seconds:.1f}/s), {dict(self.states)}; "
-            f"{told}; {self.resumed} resumed by hand, {self.given_again} given again; {self.calls:,} calls ran "
+            f"{reported}; {self.resumed} resumed by hand, {self.given_again} given again; {self.calls:,} calls ran "
             f"{self.runs:,} times"
         )
 
@@ -183,19 +183,19 @@ class Examination:
     def _outcome(self, job: RemoteJob) -> Outcome:
         """What it came to, by whichever peer tells."""
         limit = time.monotonic() + LOST_AFTER_S
-        told: RemoteJob | None = job
+        attached: RemoteJob | None = job
         while time.monotonic() < limit:
             try:
-                if told is None:
-                    told = attach_job(self.peers.random_peer(), Attach(job=job.id), self._codec)
-                outcome = told.wait(limit - time.monotonic())
+                if attached is None:
+                    attached = attach_job(self.peers.random_peer(), Attach(job=job.id), self._codec)
+                outcome = attached.wait(limit - time.monotonic())
                 if outcome is not None:
                     return outcome
             except PeerError:
                 time.sleep(0.3)
-            if told is not None:
-                told.close()
-                told = None
+            if attached is not None:
+                attached.close()
+                attached = None
         raise TimeoutError(f"job {job.id} is lost: {self._views(job.id)}")
 
     def _compare(self, given: Exercise, job: str, outcome: Outcome) -> None:
@@ -257,8 +257,8 @@ class Examination:
             return
         for job, given in self._made.items():
             try:
-                with attach_job(self.peers.random_peer(), Attach(job=job), self._codec) as told:
-                    outcome = told.wait(LOST_AFTER_S)
+                with attach_job(self.peers.random_peer(), Attach(job=job), self._codec) as attached:
+                    outcome = attached.wait(LOST_AFTER_S)
                 assert outcome is not None, f"job {job} does not end any more"
                 self._compare(given, job, outcome)
             except PeerError as error:

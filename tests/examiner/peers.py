@@ -69,8 +69,8 @@ class ExamPeer:
     @property
     def port(self) -> str:
         """Where it is reached, or was last; empty if it never ran."""
-        told = re.findall(r"listening on port (\d+)", self.read_log())
-        return told[-1] if told else ""
+        reported = re.findall(r"listening on port (\d+)", self.read_log())
+        return reported[-1] if reported else ""
 
     @property
     def client(self) -> ControlClient | None:
@@ -284,7 +284,7 @@ class FaultInjector:
         self._stopping.set()
         self._thread.join()
         for _, peer, repair in self._until.values():
-            self._told("repaired", peer)
+            self._record_fault("repaired", peer)
             repair()
 
     def _disturb(self) -> None:
@@ -293,7 +293,7 @@ class FaultInjector:
             now = time.monotonic()
             for name, (until, peer, repair) in list(self._until.items()):
                 if now >= until:
-                    self._told("repaired", peer)
+                    self._record_fault("repaired", peer)
                     repair()
                     del self._until[name]
             if now >= due:
@@ -316,7 +316,7 @@ class FaultInjector:
             peer.freeze()
             self._until[peer.name] = (now + self._rng.choice([0.3, 1.5, 3.5, 5.0]), peer, peer.thaw)
         self.done[kind] += 1
-        self._told(kind, peer)
+        self._record_fault(kind, peer)
 
-    def _told(self, what: str, peer: ExamPeer) -> None:
+    def _record_fault(self, what: str, peer: ExamPeer) -> None:
         self.story.append(f"{time.monotonic() - self._began:7.2f} {what} {peer.name}")

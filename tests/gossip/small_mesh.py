@@ -63,7 +63,7 @@ class Mesh:
         self.cut: Callable[[PeerId, PeerId], bool] = lambda a, b: False
         self.no_datagrams: Callable[[PeerId, PeerId], bool] = lambda a, b: False
         self.receiver: Callable[[PeerId, PeerId], PeerId] = lambda sender, addressee: addressee
-        self.told: list[tuple[float, PeerId, Effect]] = []
+        self.emitted: list[tuple[float, PeerId, Effect]] = []
         self.bytes: Counter[PeerId] = Counter()
         self.messages: Counter[str] = Counter()
         self.arrival: dict[tuple[PeerId, PeerId], float] = {}
@@ -101,7 +101,7 @@ class Mesh:
         self.run(15.0)
         for me, gossip in self.cores.items():
             assert len(gossip.alive()) == min(count - 1, self.config.view_max), (me, len(gossip.alive()))
-        self.told.clear()
+        self.emitted.clear()
         self.bytes.clear()
         return self
 
@@ -141,7 +141,7 @@ class Mesh:
         """The time of each report that a peer died, with the reporting peer; of all peers, or of one."""
         return [
             (when, who)
-            for when, who, effect in self.told
+            for when, who, effect in self.emitted
             if isinstance(effect, MemberDied) and of in (None, effect.peer)
         ]
 
@@ -168,7 +168,7 @@ class Mesh:
                 case Connect(peer):
                     self.dial(me, peer)
                 case _:
-                    self.told.append((self.now, me, effect))
+                    self.emitted.append((self.now, me, effect))
         self.schedule(me)
 
     def datagram(self, me: PeerId, peer: PeerId, raw: bytes) -> None:

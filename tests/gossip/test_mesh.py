@@ -75,7 +75,7 @@ def test_packet_loss_causes_no_false_deaths_in_pair():
     mesh = Mesh(seed=4, loss=0.2).settled(2)
     mesh.run(1800.0)
     assert mesh.deaths() == []
-    assert any(isinstance(effect, MemberSuspected) for _, _, effect in mesh.told)
+    assert any(isinstance(effect, MemberSuspected) for _, _, effect in mesh.emitted)
 
 
 def test_pair_detects_failure():
@@ -93,7 +93,7 @@ def test_long_partition_heals_without_false_deaths():
     mesh.run(300.0)
     assert sum(mesh.state(other, at) is MemberState.DEAD for at, other in itertools.permutations(mesh.cores, 2)) == 32
     mesh.cut = lambda one, other: False
-    mesh.told.clear()
+    mesh.emitted.clear()
     mesh.run(10.0)
     assert all_alive(mesh) and mesh.deaths() == []
 
@@ -107,7 +107,7 @@ def test_partition_heals_without_links():
     for member in (each for gossip in mesh.cores.values() for each in gossip.members.values()):
         member.linked = False
     mesh.cut = lambda one, other: False
-    mesh.told.clear()
+    mesh.emitted.clear()
     mesh.run(10.0)
     assert all_alive(mesh) and mesh.deaths() == []
 
@@ -147,7 +147,7 @@ def test_frozen_peer_is_declared_dead_and_recovers():
     mesh.run(600.0)
     times = [when - frozen_at for when, _ in mesh.deaths()]
     assert len(times) == 7 and max(times) < 5.0
-    mesh.told.clear()
+    mesh.emitted.clear()
     mesh.thaw("p2")
     mesh.run(5.0)
     assert all_alive(mesh) and mesh.deaths() == []
@@ -161,7 +161,7 @@ def test_long_sleep_causes_no_false_deaths():
     mesh.run(3600.0)
     mesh.frozen[sleeper].clear()
     mesh.links = {link for link in mesh.links if sleeper not in link}
-    mesh.told.clear()
+    mesh.emitted.clear()
     mesh.thaw("p2")
     for other in mesh.cores:
         if other != sleeper:
@@ -263,7 +263,7 @@ def test_load_update_bandwidth_is_bounded():
                 mesh.perform(me, mesh.cores[me].publish("load", b"x" * 60, mesh.now))
         mesh.run(1.0)
     assert max(mesh.bytes.values()) / 120 < 2048
-    heard = [effect for _, _, effect in mesh.told if isinstance(effect, RecordChanged)]
+    heard = [effect for _, _, effect in mesh.emitted if isinstance(effect, RecordChanged)]
     assert len(heard) > 0.95 * 120 * 9
 
 
@@ -282,7 +282,7 @@ def test_a_large_record_reaches_all():
     mesh = Mesh(seed=1).settled(12)
     me = mesh.names["p4"]
     for size in (10, 500, 900, 5000, 16_000):
-        mesh.told.clear()
+        mesh.emitted.clear()
         mesh.perform(me, mesh.cores[me].publish("score", b"s" * size, mesh.now))
         mesh.run(3.0)
         assert all(
@@ -331,7 +331,7 @@ def test_in_a_large_mesh_views_are_full_and_bounded(large):
 
 def test_shared_record_spreads_in_large_mesh(large):
     me = large.names["p5"]
-    large.told.clear()
+    large.emitted.clear()
     large.perform(me, large.cores[me].publish("mesh:motto", b"x" * 60, large.now))
     large.run(10.0)
     assert all(large.cores[at].shared_records.get((me, "mesh:motto")) for at in large.cores)
@@ -342,7 +342,7 @@ def test_kill_is_detected_in_large_mesh(large):
     large.run(1.0)
     states = [large.state(victim, at) for at in large.cores if at != victim]
     assert states.count(MemberState.DEAD) > 10 and MemberState.ALIVE not in states
-    assert {effect.peer for _, _, effect in large.told if isinstance(effect, MemberDied)} == {victim}
+    assert {effect.peer for _, _, effect in large.emitted if isinstance(effect, MemberDied)} == {victim}
 
 
 def test_the_same_seed_gives_the_same_run():
@@ -353,8 +353,8 @@ def test_the_same_seed_gives_the_same_run():
         mesh.run(20.0)
         mesh.kill("p2")
         mesh.run(20.0)
-        assert any(isinstance(effect, MemberJoined) for _, _, effect in mesh.told)
-        return [(when, who, repr(effect)) for when, who, effect in mesh.told]
+        assert any(isinstance(effect, MemberJoined) for _, _, effect in mesh.emitted)
+        return [(when, who, repr(effect)) for when, who, effect in mesh.emitted]
 
     assert story() == story()
 
@@ -363,7 +363,7 @@ def test_slow_mesh_adapts_and_still_detects_kills():
     mesh = Mesh(seed=1).settled(24)
     for second in range(45):
         if second == 20:
-            mesh.told.clear()
+            mesh.emitted.clear()
         mesh.freeze(name := f"p{second % 24}")
         mesh.run(3.0)
         mesh.thaw(name)

@@ -9,7 +9,7 @@ are comments of the form `~ kind: text ~` on the line that they concern:
 `wrong: regex`     either of the two: the script is wrong here, but the language does not define when it is noticed
 `warning: regex`   the compiler warns about this line; there is no other warning
 `warnings: n`      the compiler warns n times
-`told: regex`      the run warns about this line; there is no other warning in the run
+`warns: regex`      the run warns about this line; there is no other warning in the run
 `trace: text`      the next traced text; together they are all traced texts of the example, in this order
 `traced: list`     all traced texts in any order (only where branches run in parallel)
 `var name: value`  the variable of the entry job's outer block, at the end of the job
@@ -46,7 +46,7 @@ TITLE = re.compile(r"^~--- (?P<title>.+) ---~$", re.MULTILINE)
 EXPECTATION = re.compile(r"~\s*(?P<kind>[a-z]+)(?:[ ]+(?P<name>\w+))?\s*:\s*(?P<text>[^~\n]*?)\s*~")
 NAMED_KINDS = frozenset({"var"})
 VALUE_KINDS = frozenset({"var", "returned", "traced", "with", "warnings"})
-REGEX_KINDS = frozenset({"error", "fails", "wrong", "warning", "told"})
+REGEX_KINDS = frozenset({"error", "fails", "wrong", "warning", "warns"})
 KINDS = NAMED_KINDS | VALUE_KINDS | REGEX_KINDS | {"trace", "absent", "state", "job"}
 
 
@@ -184,8 +184,8 @@ def check_runtime_warnings(example: Example, warnings: Sequence[events.WarningFo
     found = {one.line: "" for one in warnings}
     for one in warnings:
         found[one.line] += f"{one.code}\n{one.message}\n{one.help}\n"
-    expected = example.expected("told")
-    assert sorted(found) == [each.line for each in expected], f"told: {found}"
+    expected = example.expected("warns")
+    assert sorted(found) == [each.line for each in expected], f"warns: {found}"
     for expectation in expected:
         assert matches(expectation.text, found[expectation.line]), f"{expectation} in {found}"
 
@@ -232,9 +232,11 @@ def test_example(example: Example, session: meshwit.Session) -> None:
     arguments = given[0].value if given else []
     positional, named = ([], arguments) if isinstance(arguments, dict) else (arguments, {})
     jobs = [each.text for each in example.expected("job")]
-    told: list[events.JobEvent] = []
-    check_outcome(example, session.start(program, jobs[0] if jobs else None, positional, named, told.append).result())
-    check_runtime_warnings(example, [one for one in told if isinstance(one, events.WarningFound)])
+    reported: list[events.JobEvent] = []
+    check_outcome(
+        example, session.start(program, jobs[0] if jobs else None, positional, named, reported.append).result()
+    )
+    check_runtime_warnings(example, [one for one in reported if isinstance(one, events.WarningFound)])
 
 
 def test_every_example_expects_something() -> None:

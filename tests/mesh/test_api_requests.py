@@ -35,6 +35,7 @@ def test_schema_valid_requests_never_crash_peer(tmp_path):
 
         described = device.host.run([sys.executable, "-c", ASK, f"{address}/v1/openapi.json", runtime["token"]])
         document = json.loads(described)
+        assert "put" in document["paths"]["/v1/uploads/{upload}"]
         for ways in document["paths"].values():
             for action in ways.values():
                 for parameter in action["parameters"]:

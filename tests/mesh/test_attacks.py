@@ -159,7 +159,7 @@ def test_attack_learning_names_without_being_a_member(loopback):
             assert isinstance(await wire.handshake(Attacker(), "join"), Proved)
             wire.say(Channel.JOIN, encode_join(JoinRequest("mallory", bytes(32))))
             await wire.receive()
-            told = b"".join(payload for _, payload in wire.heard)
+            reported = b"".join(payload for _, payload in wire.heard)
             (ready,) = [
                 message["about"]
                 for message in map(msgspec.msgpack.decode, wire.on(Channel.HANDSHAKE))
@@ -167,7 +167,7 @@ def test_attack_learning_names_without_being_a_member(loopback):
             ]
             assert ready == {"name": "ada"}
             for secret in (BOB.encode(), ada.membership.mesh_key, ada.membership.secrets[0].key, b"meshwit.plugins"):
-                assert secret not in told
+                assert secret not in reported
 
     attacked(loopback, attack)
 
@@ -527,7 +527,7 @@ def test_attack_datagrams_from_expelled_peer(loopback):
         async with joined(loopback, "bob", ada) as bob:
             mallory = bob.id
             await ada.peer.expel("bob")
-            await until(lambda: bob.over, "it is told")
+            await until(lambda: bob.over, "it is reported")
         (new, *_) = ada.parts.keeper.secrets()
         assert new.key != old.key and new.id != old.id
         rejected = ada.parts.datagrams.rejected
@@ -739,7 +739,7 @@ def test_attack_an_expelled_peer_returns(loopback):
         async with joined(loopback, "bob", ada) as bob:
             thief = Attacker(bob.key, ada.membership.mesh, bob.membership.chain)
             await ada.peer.expel("bob")
-            await until(lambda: bob.over, "it is told")
+            await until(lambda: bob.over, "it is reported")
             assert "expelled" in str(bob.fault)
         with pytest.raises(UpError, match="expelled"):
             async with running(loopback, "bob"):

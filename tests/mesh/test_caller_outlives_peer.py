@@ -56,10 +56,10 @@ def studio(tmp_path) -> Iterator[Studio]:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("text", "told", "times"),
+    ("text", "expected", "times"),
     [(MAP, [str([item * 2 for item in range(30)]), "5"], 2), (SEND, ["PeerGoneError"], 1)],
 )
-def test_caller_survives_peer_kill(studio, tmp_path, text, told, times):
+def test_caller_survives_peer_kill(studio, tmp_path, text, expected, times):
     [site] = studio.sites
     program, gate, notes = (tmp_path / name for name in ("program.py", "gate", "notes"))
     program.write_text(text)
@@ -78,7 +78,7 @@ def test_caller_survives_peer_kill(studio, tmp_path, text, told, times):
         wait_for(lambda: len(begun(notes)) > 1, "the program runs its calls itself", site)
     gate.touch()
     out, err = running.communicate(timeout=60)
-    assert (running.returncode, out.splitlines()) == (0, told), err
+    assert (running.returncode, out.splitlines()) == (0, expected), err
     assert begun(notes).count(begun(notes)[0]) == times
     assert "the program continues alone" in err
 

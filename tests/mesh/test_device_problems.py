@@ -86,7 +86,7 @@ def test_live_member_without_link_is_reported(mesh):
     lab.drop_tcp(second.host.index)
     try:
         wait_for(lambda: UNLINKED in first.peers()["d1"]["note"], "it is noted", first, second, patience_s=90)
-        wait_for(lambda: "connection: none to d1, though alive" in notices(first), "it is told", first, second)
+        wait_for(lambda: "connection: none to d1, though alive" in notices(first), "it is reported", first, second)
     finally:
         lab.join()
     wait_for(lambda: UNLINKED not in first.peers()["d1"]["note"], "the note ends", first, second, patience_s=90)
@@ -101,7 +101,7 @@ def test_a_device_that_slept_says_so(mesh):
         time.sleep(SLEPT_S + 0.1)
     finally:
         lab.thaw(second.peer.pid)
-    wait_for(lambda: "this device slept for" in second.read_log()[before:], "it is told", second)
+    wait_for(lambda: "this device slept for" in second.read_log()[before:], "it is reported", second)
 
 
 def test_vpn_capturing_local_network_is_reported(mesh):
@@ -113,7 +113,7 @@ def test_vpn_capturing_local_network_is_reported(mesh):
         for name in ("wg0", "veth0"):
             command(*ip, "link", "set", name, "up")
         command(*ip, "route", "add", "10.77.0.0/29", "dev", "wg0")  # a part without hosts: links stay
-        wait_for(lambda: "VPN: wg0 captures connections" in notices(second), "it is told", second)
+        wait_for(lambda: "VPN: wg0 captures connections" in notices(second), "it is reported", second)
     finally:
         command(*ip, "link", "del", "wg0")
     wait_for(lambda: "VPN" not in notices(second), "the notice ends", second)
@@ -130,15 +130,15 @@ def test_peer_and_doctor_report_full_disk(mesh):
 
     try:
         fill()
-        wait_for(lambda: full in notices(second), "it is told", second)
+        wait_for(lambda: full in notices(second), "it is reported", second)
         second.stop()
         fill()  # a peer removes files when it ends
-        told = second.run("doctor").stdout
+        output = second.run("doctor").stdout
         assert full in second.run("up", "--background").stderr
     finally:
         large.unlink()
-    assert re.search(f"^fail +{re.escape(full)}", told, re.M), told
-    assert "remove files that you do not need" in told and "give the folder to this user" not in told
+    assert re.search(f"^fail +{re.escape(full)}", output, re.M), output
+    assert "remove files that you do not need" in output and "give the folder to this user" not in output
 
 
 def test_stopped_device_is_not_lost_after_restart(mesh):

@@ -62,8 +62,10 @@ def test_killed_peer_rejoins_from_new_address(mesh):
     wait_until_all_know([*others, victim])
 
     def is_found() -> bool:
-        told = others[0].peers()[victim.name]["address"]
-        return "10.77.9.9" in told or (":" in told.rpartition(":")[0] and str(address) not in told)  # or by IPv6
+        reported = others[0].peers()[victim.name]["address"]
+        return "10.77.9.9" in reported or (
+            ":" in reported.rpartition(":")[0] and str(address) not in reported
+        )  # or by IPv6
 
     wait_for(is_found, "it is known where it is", victim)
 

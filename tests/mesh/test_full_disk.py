@@ -15,15 +15,15 @@ from tests.netlab import command, require_netlab
 PROGRAM = """
 import logging
 
-told = []
+logged = []
 handler = logging.Handler()
-handler.emit = lambda record: told.append(record.getMessage())
+handler.emit = lambda record: logged.append(record.getMessage())
 logging.getLogger("meshwit").addHandler(handler)
 with meshwit.Executor() as executor:
     places = {place()}
-    while not any("does not help" in each for each in told):
+    while not any("does not help" in each for each in logged):
         places |= set(executor.map(lambda _: place(), range(4)))
-print(json.dumps([sorted(places), "; ".join(told)]))
+print(json.dumps([sorted(places), "; ".join(logged)]))
 """
 
 
@@ -50,12 +50,12 @@ def two(tmp_path: Path) -> Iterator[list[Device]]:
 
 def test_calls_continue_on_full_disk(two, tmp_path):
     (tmp_path / "beside.py").touch()
-    (places, told), _ = results(two[0], tmp_path, PROGRAM)
+    (places, reported), _ = results(two[0], tmp_path, PROGRAM)
     assert places == ["d0"]
-    assert "d1 does not help: it cannot get what the calls need: its disk did not accept" in told
-    assert "No space left on device" in told
+    assert "d1 does not help: it cannot get what the calls need: its disk did not accept" in reported
+    assert "No space left on device" in reported
     (tmp_path / "beside.py").write_text("other = 'than the first device has'")
-    (places, told), _ = results(two[1], tmp_path, PROGRAM)
+    (places, reported), _ = results(two[1], tmp_path, PROGRAM)
     assert places == ["d1"]
-    assert "other devices do not get the modules of this program: [Errno 28] No space left on device" in told
-    assert "d0 does not help" in told
+    assert "other devices do not get the modules of this program: [Errno 28] No space left on device" in reported
+    assert "d0 does not help" in reported

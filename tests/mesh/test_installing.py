@@ -128,8 +128,8 @@ def test_requests_retry_during_peer_restart(tmp_path: Path) -> None:
         open_mesh(made)
         command = [device.python, "-c", ASKS_TOO_LATE, str(wheel(tmp_path, "1.0", 7)), SCRIPT]
         with device.host.popen(command, env=device.environment, stdout=subprocess.PIPE, text=True) as program:
-            told = program.communicate(timeout=90)[0].split()
-        assert "lottery:Lottery" in told, device.read_log()
+            reported = program.communicate(timeout=90)[0].split()
+        assert "lottery:Lottery" in reported, device.read_log()
         wait_for(lambda: "Main  completed" in device.run_ok("jobs"), "the job has run", device)
         assert device.run_ok("jobs").count("Main") == 1
 

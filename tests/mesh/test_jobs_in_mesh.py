@@ -104,8 +104,8 @@ def test_run_uses_every_peer_and_keeps_order(forest, notes):
     assert {place.split(":")[0] for place in places} == set(NAMES)
     assert set(notes.began()) == set(range(120))
 
-    told = forest.first.run_ok("jobs")
-    assert "completed" in told and "120/120" in told and "birch" in told
+    output = forest.first.run_ok("jobs")
+    assert "completed" in output and "120/120" in output and "birch" in output
     assert "birch: " in forest.first.run_ok("explain", forest.newest())
     assert forest.first.run_ok("explain", forest.newest(), "7").count("\n") >= 2
 
@@ -155,8 +155,8 @@ def test_interrupting_a_run_leaves_no_task_on_any_peer(forest, notes):
     run = forest.first.start(str(forest.wait), "--notes", str(notes), "--count", "40")
     notes.wait_until(NAMES, 1, *forest.sites)
     processes = [psutil.Process(number) for _, _, number in notes.lines()]
-    told = forest.first.run_ok("jobs")
-    assert "running" in told
+    output = forest.first.run_ok("jobs")
+    assert "running" in output
     run.send_signal(signal.SIGINT)
     code, _, err = wait_for_exit(run, *forest.sites)
     assert code == 130, err
@@ -169,8 +169,8 @@ def test_incapable_peer_is_reported(forest, notes):
     """The others go on as if it were not there."""
     code, out, err = wait_for_exit(start(forest, notes, 40, 0.02, "--json", "--watch"), *forest.sites)
     assert code == 0, err
-    told = [json.loads(line) for line in out.splitlines()]
-    left_out = [each["peers"] for each in told if each["event"] == "left-out"]
+    reported = [json.loads(line) for line in out.splitlines()]
+    left_out = [each["peers"] for each in reported if each["event"] == "left-out"]
     assert left_out and "controller" in left_out[-1][BARE]
     assert set(notes.places()) <= set(NAMES)
     assert f"without {BARE}: " in forest.first.run_ok("explain", forest.newest())
@@ -179,9 +179,9 @@ def test_incapable_peer_is_reported(forest, notes):
 def test_excluded_peer_is_reported_once(forest, notes):
     code, _, err = wait_for_exit(start(forest, notes, 40, 0.02, "--watch"), *forest.sites)
     assert code == 0, err
-    told = [line for line in err.splitlines() if f"Site.Work without {BARE}: " in line]
-    assert len(told) == 1, err
-    assert "controller" in told[0]
+    reported = [line for line in err.splitlines() if f"Site.Work without {BARE}: " in line]
+    assert len(reported) == 1, err
+    assert "controller" in reported[0]
 
 
 def test_device_survives_address_change(forest, notes):

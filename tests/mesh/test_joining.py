@@ -87,7 +87,7 @@ def test_expelled_device_stays_out(tmp_path):
         open_mesh(made)
         made[0].run_ok("expel", "d2", "--yes")
         wait_until_all_know(made[:2])
-        wait_for(lambda: "expelled" in made[2].read_log(), "it is told", made[2])
+        wait_for(lambda: "expelled" in made[2].read_log(), "it is reported", made[2])
         made[2].stop()
         made[2].up("--open")
         wait_for(lambda: made[2].peer.poll() is not None, "it ends")

@@ -26,12 +26,16 @@ def test_logs_devices_and_jobs_without_values(tmp_path):
         text = path.read_text()
         lines = [json.loads(line) for line in text.splitlines()]
         assert all({"time", "level", "source", "text"} <= line.keys() for line in lines)
-        told = [line["text"] for line in lines]
+        reported = [line["text"] for line in lines]
         begun, ended = (
-            next(each for each in told if "Greet" in each and word in each) for word in ("leads", "is comp")
+            next(each for each in reported if "Greet" in each and word in each) for word in ("leads", "is comp")
         )
-        assert told.index(begun) < told.index(ended) < next(i for i, at in enumerate(lines) if at.get("kind") == "left")
-        assert "starts" in told[0] and "stops" in told[-1]
+        assert (
+            reported.index(begun)
+            < reported.index(ended)
+            < next(i for i, at in enumerate(lines) if at.get("kind") == "left")
+        )
+        assert "starts" in reported[0] and "stops" in reported[-1]
         assert "otterly" not in text and code not in text
 
 

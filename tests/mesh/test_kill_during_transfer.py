@@ -98,8 +98,8 @@ def test_kill_during_transfer_leaks_nothing(tmp_path: Path):
                 victim.kill()
             code, out, err = wait_for_exit(run, *sites)
             assert code == 0, err
-            told = json.loads(out)
-            assert told["variables"]["totals"] == [float(x << 16) for x in range(COUNT)]
+            reported = json.loads(out)
+            assert reported["variables"]["totals"] == [float(x << 16) for x in range(COUNT)]
             wait_for(lambda: not any(map(os.path.exists, own)), "what it left is gone", *sites)
         finally:
             for site in sites:

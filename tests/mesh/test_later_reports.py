@@ -90,7 +90,7 @@ def test_failed_move_stays_failed_without_its_file(device, tmp_path):
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("change", "told"),
+    ("change", "expected"),
     [
         (lambda work: (work / "m" / "3.txt").write_text("3"), '"m/3.txt" was added after the files were listed'),
         (lambda work: (work / "m" / "1.txt").unlink(), '"m/1.txt" is gone since it was listed'),
@@ -98,7 +98,7 @@ def test_failed_move_stays_failed_without_its_file(device, tmp_path):
     ],
     ids=["added", "deleted", "another kind"],
 )
-def test_resumed_job_warns_about_stale_listing(device, tmp_path, change, told):
+def test_resumed_job_warns_about_stale_listing(device, tmp_path, change, expected):
     work = tmp_path / "work"
     (work / "m").mkdir()
     (work / "m" / "1.txt").write_text("1")
@@ -112,7 +112,7 @@ def test_resumed_job_warns_about_stale_listing(device, tmp_path, change, told):
     change(work)
     resumed = device.run("resume", "Main")
     assert "late" in resumed.stdout
-    assert told in resumed.stderr if told else "listed" not in resumed.stderr
+    assert expected in resumed.stderr if expected else "listed" not in resumed.stderr
 
 
 def test_resume_hint_names_results_and_folder(device, tmp_path):
@@ -168,10 +168,10 @@ def test_finished_caller_log_and_job_news_are_replicated(tmp_path):
             for command in ("result", "attach"):
                 assert "went to the program itself" in there.run(command, "fit.py").stderr, command
             for device in (here, there):
-                told = [json.loads(line) for line in device.run_ok("logs", "fit.py", "--json").splitlines()]
-                assert [each["text"] for each in told if each["event"] == "output"] == ["first\n", "second\n"]
-                assert [each["number"] for each in told] == sorted({each["number"] for each in told})
-                assert told[-1]["event"] == "completed"
+                printed = [json.loads(line) for line in device.run_ok("logs", "fit.py", "--json").splitlines()]
+                assert [each["text"] for each in printed if each["event"] == "output"] == ["first\n", "second\n"]
+                assert [each["number"] for each in printed] == sorted({each["number"] for each in printed})
+                assert printed[-1]["event"] == "completed"
 
             watching = there.host.popen([sys.executable, "-c", NEWS], env=there.environment, stdout=subprocess.PIPE)
             assert watching.stdout.readline() == b"ready\n"
@@ -195,15 +195,15 @@ def test_activity_warnings_reach_callers_and_late_watchers(device, tmp_path):
     assert device.run("result", ran["id"]).stderr.count('Files.Glob: no file matches "*.csv"') == 1
 
 
-@pytest.mark.parametrize(("target", "told"), [('"all.csv"', True), ('"out/all.csv"', False), ("paths[0]", False)])
-def test_output_among_own_inputs_is_reported(device, tmp_path, target, told):
+@pytest.mark.parametrize(("target", "expected"), [('"all.csv"', True), ('"out/all.csv"', False), ("paths[0]", False)])
+def test_output_among_own_inputs_is_reported(device, tmp_path, target, expected):
     (tmp_path / "work" / "a.csv").write_text("A\n1\n")
     (tmp_path / "work" / "sum.wit").write_text(f"""Job:Main() {{
         StringCollection:paths = Files.Glob("*.csv");
         Table.Write({target}, Transform.Flatten(path in paths) => Table.Read(path));
     }}""")
     for _ in range(2):
-        assert ('"all.csv" matches "*.csv"' in device.run("run", "sum.wit").stderr) is told
+        assert ('"all.csv" matches "*.csv"' in device.run("run", "sum.wit").stderr) is expected
 
 
 @pytest.mark.long

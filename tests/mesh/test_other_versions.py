@@ -52,8 +52,8 @@ def test_job_keeps_versions_across_leader_upgrade(tmp_path: Path):
             assert [int(place.split(":")[1]) for place in places] == list(range(ITEMS))
             assert set(notes.places()) == set(OLD)
             assert {process for _, name, process in notes.lines() if name == "ash"} == before
-            told = json.loads(cedar.run_ok("jobs", "--json"))["jobs"][0]
-            assert (told["id"], told["leader"]) == (job, "birch")
+            output = json.loads(cedar.run_ok("jobs", "--json"))["jobs"][0]
+            assert (output["id"], output["leader"]) == (job, "birch")
             explained = birch.run_ok("explain", job)
             for name in ("ash", *NEW):
                 assert f"without {name}: has meshwit_test_site 2.0, the job wants 1.0" in explained, explained

@@ -22,26 +22,26 @@ class Owner:
     """Reads what the device tells; sets its clocks."""
 
     def __init__(self, folder: Path) -> None:
-        self.told: list[str] = []
+        self.reported: list[str] = []
         self.now = [100.0, 1_700_000_000.0]
         self.notices = Notices(
-            PeerId("me"), lambda kind, text: self.told.append(text), str, lambda: None, lambda *_: None, lambda: 0.0
+            PeerId("me"), lambda kind, text: self.reported.append(text), str, lambda: None, lambda *_: None, lambda: 0.0
         )
         self.events = DeviceEvents(self.notices, folder, lambda: self.now[1], lambda: self.now[0])
 
     def later(self, clock_s: float, wall_s: float) -> list[str]:
         self.now = [self.now[0] + clock_s, self.now[1] + wall_s]
-        self.told.clear()
+        self.reported.clear()
         self.events.check_clocks({})
-        return self.told
+        return self.reported
 
 
 def test_sleep_differs_from_clock_change(tmp_path):
     owner = Owner(tmp_path)
     assert owner.later(1, 1) == []
-    assert owner.later(3600, 3600) == [owner.told[0]] and "slept" in owner.told[0]
-    assert owner.later(1, 3601) == [owner.told[0]] and "clock" in owner.told[0]
-    assert owner.later(1, -3600) == [owner.told[0]] and "clock" in owner.told[0]
+    assert owner.later(3600, 3600) == [owner.reported[0]] and "slept" in owner.reported[0]
+    assert owner.later(1, 3601) == [owner.reported[0]] and "clock" in owner.reported[0]
+    assert owner.later(1, -3600) == [owner.reported[0]] and "clock" in owner.reported[0]
     assert owner.later(1, 1) == []
     assert len(owner.notices.recent_events()) == 2 and not owner.notices.standing()
 
@@ -50,8 +50,8 @@ def test_address_change_is_reported(tmp_path):
     owner = Owner(tmp_path)
     for interfaces in ([CABLE], [CABLE, WIFI], [LOOPBACK], [WIFI]):
         owner.events.check_network(interfaces)
-    assert ["no network" in text for text in owner.told] == [True, False]
-    assert "192.168.1.9" in owner.told[1]
+    assert ["no network" in text for text in owner.reported] == [True, False]
+    assert "192.168.1.9" in owner.reported[1]
 
 
 def test_full_disk_notice_lasts_until_freed(tmp_path, monkeypatch):
@@ -59,7 +59,7 @@ def test_full_disk_notice_lasts_until_freed(tmp_path, monkeypatch):
     monkeypatch.setattr(device_alerts, "FULL_BYTES", 2**80)
     for _ in range(2):
         asyncio.run(owner.events.check_disk())
-    assert len(owner.told) == 1 and "remove files" in owner.told[0]
+    assert len(owner.reported) == 1 and "remove files" in owner.reported[0]
     assert [each.state for each in owner.notices.standing()] == ["fail"]
     monkeypatch.setattr(device_alerts, "FULL_BYTES", 0)
     asyncio.run(owner.events.check_disk())
@@ -78,7 +78,7 @@ def test_members_that_are_alive_but_unused_are_named(tmp_path):
     owner = Owner(tmp_path)
     for _ in range(2):
         owner.events.check_connections(["den", "attic"], 7723)
-    (text,) = owner.told
+    (text,) = owner.reported
     assert "none to den, attic" in text and "TCP port 7723" in text
     assert owner.notices.standing()
     owner.events.check_connections([], 7723)

@@ -7,8 +7,8 @@ from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 
 
 def run(started: float, **changed: object) -> JobView:
-    told = {"name": "Main", "file": "/home/ann/film.wit", "state": "completed", "elapsed_s": started, "total": 240}
-    return JobView(started=started, **told | changed)
+    reported = {"name": "Main", "file": "/home/ann/film.wit", "state": "completed", "elapsed_s": started, "total": 240}
+    return JobView(started=started, **reported | changed)
 
 
 def test_the_latest_completed_run_of_the_same_job_counts():

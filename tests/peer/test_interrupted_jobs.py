@@ -44,16 +44,16 @@ def view(job: str, state: str = "interrupted", submitter: str = "den") -> JobVie
 def test_auto_resumes_once_unless_decision_is_needed(tmp_path, no_delays):
     held = view("b", "held", submitter="attic"), view("e", "held")  # the files of the second one are here
     jobs = Jobs(view("a"), *held, view("c"), view("gone"), view("d", submitter="attic"), paused=("c",))
-    told = []
+    reported = []
 
     async def main() -> None:
-        watch = InterruptedJobs(jobs, "den", lambda: True, lambda kind, text: told.append(text), tmp_path)
+        watch = InterruptedJobs(jobs, "den", lambda: True, lambda kind, text: reported.append(text), tmp_path)
         await watch.look()
         await watch.look()
 
     asyncio.run(main())
     assert jobs.resumed == ["a", "e", "gone", "d"]
-    assert len(told) == 3 and "continues here" in told[0]
+    assert len(reported) == 3 and "continues here" in reported[0]
 
 
 def test_waits_for_other_peers(tmp_path, no_delays):
@@ -83,15 +83,15 @@ def test_crash_loop_is_bounded(tmp_path, no_delays):
 
 def test_paused_job_is_not_promised_to_resume(tmp_path, monkeypatch):
     monkeypatch.setattr(interrupted_jobs, "OFFER_AFTER_S", 0.0)
-    jobs, told = Jobs(view("a"), view("b"), paused=("b",)), []
+    jobs, reported = Jobs(view("a"), view("b"), paused=("b",)), []
 
     async def main() -> None:
-        watch = InterruptedJobs(jobs, "den", lambda: False, lambda _, text: told.append(text), tmp_path)
+        watch = InterruptedJobs(jobs, "den", lambda: False, lambda _, text: reported.append(text), tmp_path)
         running = asyncio.create_task(watch.run())
-        while len(told) < 2:
+        while len(reported) < 2:
             await asyncio.sleep(0.01)
         running.cancel()
 
     asyncio.run(asyncio.wait_for(main(), 30))
-    assert "it continues when half of the devices are back" in told[0]
-    assert told[1].endswith("it is waiting for you: meshwit resume b")
+    assert "it continues when half of the devices are back" in reported[0]
+    assert reported[1].endswith("it is waiting for you: meshwit resume b")

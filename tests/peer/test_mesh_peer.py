@@ -69,9 +69,9 @@ def test_join_by_approval(tmp_path):
         mesh = first.peer.mesh().name
         assert second.owner.shown == [(pending.words, mesh)] and second.owner.meshes == [mesh]
         assert pending.name == "bob" and pending.address == "127.0.0.1"
-        with pytest.raises(PeerError, match="no device named eve") as told:
+        with pytest.raises(PeerError, match="no device named eve") as raised:
             await first.peer.approve("eve")
-        assert "bob" in told.value.hint
+        assert "bob" in raised.value.hint
         assert "bob" in await first.peer.approve("bob")
         await second.until_up()
         await lab.until_all_know(first, second)
@@ -408,9 +408,9 @@ def test_a_member_is_not_let_into_another_mesh_by_an_invite(tmp_path):
         second = await founded(lab, "bob")
         token = (await first.peer.invite("token", 1)).text
         await second.down()
-        with pytest.raises(UpError, match="the invite is for") as told:
+        with pytest.raises(UpError, match="the invite is for") as raised:
             await second.up(invite=token)
-        assert "meshwit leave" in told.value.hint
+        assert "meshwit leave" in raised.value.hint
         with pytest.raises(UpError, match="in the mesh"):
             await second.up(new=True)
 

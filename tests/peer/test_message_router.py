@@ -44,8 +44,8 @@ def test_worker_of_deposed_leader_contacts_successor():
 
 def test_worker_contacts_leader_it_hears_about():
     term = Term(2, 0, NEW)
-    told = sent_messages({(OLD, "job")}, {"job": term}, lambda router: router.term_changed("job", term, False))
-    assert told == [(NEW, LeaderQuery("job"))]
+    reported = sent_messages({(OLD, "job")}, {"job": term}, lambda router: router.term_changed("job", term, False))
+    assert reported == [(NEW, LeaderQuery("job"))]
     assert sent_messages({(NEW, "job")}, {"job": term}, lambda router: router.term_changed("job", term, False)) == []
     assert sent_messages(set(), {"job": term}, lambda router: router.term_changed("job", term, False)) == []
 
@@ -64,6 +64,6 @@ def test_woken_deposed_leader_cannot_open_steps():
             router.received(peer, message, [])
         router.received(OLD, opened(0), [])  # not kept: nobody takes it over
 
-    told = sent_messages(set(), known, scene, lambda peer, message, _buffers: hosted.append((peer, message)))
-    assert told == [(OLD, StepRefused(7, "another peer leads this job now"))]
+    reported = sent_messages(set(), known, scene, lambda peer, message, _buffers: hosted.append((peer, message)))
+    assert reported == [(OLD, StepRefused(7, "another peer leads this job now"))]
     assert hosted == [(NEW, opened(2)), (OLD, opened(3)), (OLD, opened(1, "unknown")), (OLD, opened(0))]

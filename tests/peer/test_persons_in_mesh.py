@@ -283,11 +283,13 @@ def test_attack_code_from_other_owner(tmp_path, whose):
             book = eve.peer.parts.persons._book
             before = book.own
             await den.peer.mine("eve", True)
-            await lab.until(lambda: any("not anna's any more" in each for each in eve.messages_of("own")), "it is told")
+            await lab.until(
+                lambda: any("not anna's any more" in each for each in eve.messages_of("own")), "it is reported"
+            )
             book._own = before
             eve.peer.parts.contact.publish(TOPIC, encode_claim(before))
-        told = await calls(eve, den, tmp_path / "made")
-        assert "meshwit mine" in str(told) and "--allow-pickle" in str(told)
+        reported = await calls(eve, den, tmp_path / "made")
+        assert "meshwit mine" in str(reported) and "--allow-pickle" in str(reported)
         assert not (tmp_path / "made").exists() and not den.peer.parts.is_own(eve.id)
 
     run_in_lab(tmp_path, test)
@@ -299,8 +301,8 @@ def test_attack_disowned_device_continues_its_work(tmp_path):
     async def test(lab):
         den, lap = await same_owner_pair(lab)
         first, second = tmp_path / "first", tmp_path / "second"
-        told = await calls(lap, den, first, second, between=lambda: den.peer.mine("lap", True))
-        assert first.exists() and not second.exists() and "meshwit mine" in str(told)
+        reported = await calls(lap, den, first, second, between=lambda: den.peer.mine("lap", True))
+        assert first.exists() and not second.exists() and "meshwit mine" in str(reported)
 
     run_in_lab(tmp_path, test)
 

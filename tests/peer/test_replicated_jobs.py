@@ -280,10 +280,10 @@ def test_next_leader_inherits_log(tmp_path: Path):
             await until(lambda: second.leader_service.jobs, "it is taken over")
             (taken,) = second.leader_service.jobs
             await until(taken.ended.is_set, "it has ended")
-            told = taken.feed.log.after(0)
-            note, *traces = (each for each in told if isinstance(each, events.Printed | events.Traced))
+            reported = taken.feed.log.after(0)
+            note, *traces = (each for each in reported if isinstance(each, events.Printed | events.Traced))
             assert "Total" in note.text and [each.epoch for each in (note, *traces)] == [1, 1, 2]
-            assert [each.number for each in told] == sorted(each.number for each in told)
+            assert [each.number for each in reported] == sorted(each.number for each in reported)
 
     asyncio.run(main())
 
@@ -440,14 +440,14 @@ def test_resume_computes_skipped_items_and_dependents(run, tmp_path: Path, again
         second.touch()
         await kept.resume(skipped, None, again)
         await until(lambda: engine.leader_service.jobs, "it is led on")
-        told: list[events.JobEvent] = []
-        next(iter(engine.leader_service.jobs)).feed.watch(told.append, 0)
+        reported: list[events.JobEvent] = []
+        next(iter(engine.leader_service.jobs)).feed.watch(reported.append, 0)
         await until(lambda: not kept.replication._recorder.logs, "all of it is stored again")
         _, outcome = await kept.outcome(skipped)
         assert outcome.state is JobState.COMPLETED
         assert outcome.variables["ys"] == [100, 121 if again is None else None, 144, 121]
         assert outcome.variables["zs"] == [100, 121, 144]
-        return [event.failure.item for event in told if isinstance(event, events.ItemFailed)]
+        return [event.failure.item for event in reported if isinstance(event, events.ItemFailed)]
 
     skipped = run("1.0.0", skips)
     before = notes.read_text().splitlines()
@@ -511,8 +511,8 @@ def test_later_of_two_endings_wins(run, tmp_path: Path, monkeypatch):
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_all_peers_report_pause(order):
-    told = [JobView(id="job", state="running"), JobView(id="job", state="paused")][::order]
-    assert [view.state for view in merge_views(told[:1], told[1:])] == ["paused"]
+    reported = [JobView(id="job", state="running"), JobView(id="job", state="paused")][::order]
+    assert [view.state for view in merge_views(reported[:1], reported[1:])] == ["paused"]
 
 
 def test_other_version_reports_finished_job(run):

@@ -26,7 +26,7 @@ class Desk:
         self.work = folder / "work"
         self.work.mkdir()
         self.missing = self.work / "missing"
-        self.told: list[events.JobEvent] = []
+        self.reported: list[events.JobEvent] = []
         self._runner = asyncio.Runner()
         # With a second worker, the scheduler may duplicate a slow item, which would look like repeated work.
         self._engine = JobEngine(
@@ -56,8 +56,8 @@ class Desk:
             before = len(list(self._engine.leader_service.ended))
             await self._engine.replicated.resume(self._job, again, items)
             await until(lambda: len(list(self._engine.leader_service.ended)) > before, "it has ended again")
-            self.told.clear()
-            self._engine.services.known_jobs.running(self._job).feed.watch(self.told.append, 0)
+            self.reported.clear()
+            self._engine.services.known_jobs.running(self._job).feed.watch(self.reported.append, 0)
             return await self._stored()
 
         return self._runner.run(resumes())
@@ -175,7 +175,7 @@ def test_later_skips_are_reported_and_resumable(desk):
     desk.run(f"Return(Grid.ForEach(x in [11, 10], {SKIP}) => One(x, notes, missing));", one)
     desk.missing.touch()
     assert desk.resume(items={0}).returned == [[[144, 169, None]] * 2]
-    assert [each.failure.item for each in desk.told if isinstance(each, events.ItemFailed)] == [2, 2]
+    assert [each.failure.item for each in desk.reported if isinstance(each, events.ItemFailed)] == [2, 2]
     (desk.work / "missing2").touch()
     assert desk.resume().returned == [[[144, 169, 121]] * 2]
     assert desk.noted == {0: 2, 10: 1, 11: 3, 12: 2, 13: 2}
@@ -218,7 +218,7 @@ def test_changed_files_that_are_not_read_again_are_named(desk):
     for name in ("bad", "list"):
         (desk.work / name).write_text("2")
     desk.resume()
-    warnings = [each.message for each in desk.told if isinstance(each, events.WarningFound)]
+    warnings = [each.message for each in desk.reported if isinstance(each, events.WarningFound)]
     assert warnings == ['"list" has changed since it was read; the earlier content is used']
 
 
@@ -275,4 +275,4 @@ def test_reads_of_computed_paths_are_known_after_two_resumes(desk):
     desk.resume()
     (desk.work / "a").write_text("2")
     desk.resume()
-    assert [each.message[:15] for each in desk.told if isinstance(each, events.WarningFound)] == ['"a" has changed']
+    assert [each.message[:15] for each in desk.reported if isinstance(each, events.WarningFound)] == ['"a" has changed']

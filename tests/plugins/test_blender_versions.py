@@ -83,10 +83,10 @@ def test_strings_are_found_at_any_offset(tmp_path, monkeypatch, packed):
     assert find_strings([file], ["//out/", "wood.png", "secret.txt", ""]) == {"//out/", "wood.png"}
 
 
-@pytest.mark.parametrize(("versions", "told"), [(["4.2", "", "4.2"], False), (["5.0", "4.2"], True)])
-def test_mixed_versions_warn(capsys, versions, told):
+@pytest.mark.parametrize(("versions", "expected"), [(["4.2", "", "4.2"], False), (["5.0", "4.2"], True)])
+def test_mixed_versions_warn(capsys, versions, expected):
     warn_mixed_versions([RenderResultValue(0, 1, None, 0, 0, 8, 8, blender=each) for each in versions])
-    assert ('Requires: "blender.4.2"' in capsys.readouterr().out) is told
+    assert ('Requires: "blender.4.2"' in capsys.readouterr().out) is expected
 
 
 @pytest.mark.parametrize(

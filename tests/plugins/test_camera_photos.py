@@ -154,11 +154,11 @@ def test_author_and_copyright_of_a_png_stay(runner):
     assert (exif[0x013B].encode("latin-1").decode(), exif[0x8298]) == ("Städtisches Museum", "CC BY")
 
 
-@pytest.mark.parametrize(("cell", "is_told"), [(96, True), (1200, False)])
-def test_ambiguous_shortened_captions_warn(runner, capsys, cell, is_told):
+@pytest.mark.parametrize(("cell", "is_reported"), [(96, True), (1200, False)])
+def test_ambiguous_shortened_captions_warn(runner, capsys, cell, is_reported):
     captions = [f"2026-06-20_{camera}_14-00-00.jpg" for camera in "AB"]
     runner("Image.ContactSheet", [photo(runner)] * 2, 2, cell, captions)
-    assert ("a larger `cell`" in capsys.readouterr().out) is is_told
+    assert ("a larger `cell`" in capsys.readouterr().out) is is_reported
 
 
 def test_16_bits_survive_quarter_turn_or_warn(runner, capsys):
@@ -242,7 +242,7 @@ def with_credit(runner, name):
 
 
 @pytest.mark.parametrize(
-    ("created", "taken", "told"),
+    ("created", "taken", "expected"),
     [
         ("1964-07-03", "1964-07-03 00:00:00", ""),
         ("2025-11-02", "2025-11-02 07:08:09", ""),
@@ -250,7 +250,7 @@ def with_credit(runner, name):
         ("1962", "2025-11-02 07:08:09", "1962"),
     ],
 )
-def test_a_scan_was_taken_before_it_was_digitized(runner, capsys, created, taken, told):
+def test_a_scan_was_taken_before_it_was_digitized(runner, capsys, created, taken, expected):
     xmp = (
         '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
         f'<Description xmlns:p="http://ns.adobe.com/photoshop/1.0/" p:DateCreated="{created}"/></RDF></x:xmpmeta>'
@@ -259,7 +259,7 @@ def test_a_scan_was_taken_before_it_was_digitized(runner, capsys, created, taken
     exif[EXIF] = {0x9004: "2025:11:02 07:08:09"}
     runner("Image.Save", photo(runner, exif=exif, xmp=xmp.encode()), "scan.jpg")
     assert str(runner("Files.Taken", "scan.jpg")) == taken
-    assert capsys.readouterr().out.split('"')[1:2] == [told] * bool(told)
+    assert capsys.readouterr().out.split('"')[1:2] == [expected] * bool(expected)
 
 
 def test_dated_template_keeps_photo_credit(runner, capsys):
@@ -305,8 +305,8 @@ def test_credit_lost_in_collage_warns(runner, capsys):
     assert 'lacks the credit "(c) A"' in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("kind", "is_told"), [("trainedAlgorithmicMedia", True), ("digitalCapture", False)])
-def test_lost_generated_content_mark_warns(runner, capsys, kind, is_told):
+@pytest.mark.parametrize(("kind", "is_reported"), [("trainedAlgorithmicMedia", True), ("digitalCapture", False)])
+def test_lost_generated_content_mark_warns(runner, capsys, kind, is_reported):
     xmp = (
         '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
         '<Description xmlns:e="http://iptc.org/std/Iptc4xmpExt/2008-02-29/" '
@@ -316,7 +316,7 @@ def test_lost_generated_content_mark_warns(runner, capsys, kind, is_told):
     runner("Image.Join", [marked, marked], 1)
     assert kind not in capsys.readouterr().out
     runner("Image.Join", [with_credit(runner, "(c) A"), marked], 1)
-    assert (f'lacks the mark of generated content "{kind}"' in capsys.readouterr().out) is is_told
+    assert (f'lacks the mark of generated content "{kind}"' in capsys.readouterr().out) is is_reported
 
 
 @pytest.mark.parametrize("kind", ["JPEG", "TIFF"])
@@ -344,7 +344,7 @@ def described(runner, space, fields):
 
 @pytest.mark.parametrize("change", [("Image.WithoutGps",), ("Image.Resize", 4)])
 @pytest.mark.parametrize(
-    ("space", "fields", "told"),
+    ("space", "fields", "expected"),
     [
         ("ns.adobe.com/camera-raw-settings/1.0", 'a:HasCrop="True"', "neither applied nor kept"),
         ("ns.adobe.com/camera-raw-settings/1.0", 'a:HasCrop="True" a:AlreadyApplied="True"', ""),
@@ -352,11 +352,11 @@ def described(runner, space, fields):
         ("ns.adobe.com/exif/1.0/aux", 'a:Lens="50 mm"', ""),
     ],
 )
-def test_xmp_is_kept_or_warns(runner, capsys, change, space, fields, told):
+def test_xmp_is_kept_or_warns(runner, capsys, change, space, fields, expected):
     source = described(runner, space, fields)
     changed = runner(change[0], source, *change[1:])
     notes = capsys.readouterr().out
-    assert told in notes if told else not notes
+    assert expected in notes if expected else not notes
     assert runner("Image.Metadata", changed) == runner("Image.Metadata", source)
 
 

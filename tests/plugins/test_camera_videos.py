@@ -413,8 +413,8 @@ def test_slide_show_reports_all_credits_and_terms(runner, capsys):
     runner(
         "Video.Compose", [runner("Image.WithMetadata", runner("Image.Color", 8, 8, "#000000"), each) for each in facts]
     )
-    told = capsys.readouterr().out
-    assert '"Studio A", "Archive B"' in told and "not before noon" in told
+    output = capsys.readouterr().out
+    assert '"Studio A", "Archive B"' in output and "not before noon" in output
 
 
 @pytest.mark.parametrize(("count", "used"), [(3, 2), (6, 3), (8, 3)])

@@ -721,11 +721,11 @@ def test_joined_tiles_keep_common_metadata(runner):
     assert b">Goal<" in common and b"job" not in common
 
 
-@pytest.mark.parametrize(("older", "told"), [(b"Corrected", True), (b"Go", False)])
-def test_second_caption_warns(runner, capsys, older, told):
+@pytest.mark.parametrize(("older", "expected"), [(b"Corrected", True), (b"Go", False)])
+def test_second_caption_warns(runner, capsys, older, expected):
     xmp = load_image(with_iptc(runner, {120: b"Goal"})).info["xmp"]
     runner("Image.FromBlob", with_iptc(runner, {120: older}, xmp=xmp))
-    assert ("has two captions" in capsys.readouterr().out) is told
+    assert ("has two captions" in capsys.readouterr().out) is expected
 
 
 def test_iptc_only_keywords_warn(runner, capsys):

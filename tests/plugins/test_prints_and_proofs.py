@@ -95,11 +95,11 @@ def test_overlong_caption_warns_and_spares_other_fields(runner, capsys):
     assert "lacks this metadata of its original: description (too long)" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("comment", "is_told"), [("Copyright A&B", True), ("Lavc60.3.100", False)])
-def test_user_comment_warns(runner, capsys, comment, is_told):
+@pytest.mark.parametrize(("comment", "is_reported"), [("Copyright A&B", True), ("Lavc60.3.100", False)])
+def test_user_comment_warns(runner, capsys, comment, is_reported):
     Pillow.new("RGB", (40, 20)).save(runner.root / "given.jpg", comment=comment)
     runner("Image.Thumbnail", runner("Image.Open", "given.jpg"), 10)
-    assert ("of its original: comment" in capsys.readouterr().out) is is_told
+    assert ("of its original: comment" in capsys.readouterr().out) is is_reported
 
 
 def test_xmp_dated_original_is_backed_up_once(runner):

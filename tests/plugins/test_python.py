@@ -84,11 +84,11 @@ def test_pickles_are_not_even_read_unless_allowed(tmp_path):
 
 
 def test_device_advertises_allowed_packages():
-    told = function_capabilities(("numpy", "scipy.signal"), pickle=False)
-    assert parse_requirement(requirement_for("numpy.linalg")).met_by(told)
-    assert parse_requirement(requirement_for("scipy.signal")).met_by(told)
-    assert not parse_requirement(requirement_for("scipy")).met_by(told)
-    assert not parse_requirement("python.pickle").met_by(told)
+    reported = function_capabilities(("numpy", "scipy.signal"), pickle=False)
+    assert parse_requirement(requirement_for("numpy.linalg")).met_by(reported)
+    assert parse_requirement(requirement_for("scipy.signal")).met_by(reported)
+    assert not parse_requirement(requirement_for("scipy")).met_by(reported)
+    assert not parse_requirement("python.pickle").met_by(reported)
     assert parse_requirement("python.pickle").met_by(function_capabilities((), pickle=True))
 
 

@@ -416,9 +416,9 @@ def test_undeclared_type_names_its_activities() -> None:
             """The height."""
             return 1
 
-    (told,) = Registry([Variables(), Meteo()]).untyped()
-    assert told.startswith("Meteo.Height of test_sdk:")
-    assert "no controller declares the type Station; put it into `types`" in told
+    (reported,) = Registry([Variables(), Meteo()]).untyped()
+    assert reported.startswith("Meteo.Height of test_sdk:")
+    assert "no controller declares the type Station; put it into `types`" in reported
 
 
 class OldStation(msgspec.Struct, frozen=True):

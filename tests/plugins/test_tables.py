@@ -305,8 +305,8 @@ def test_date_forcing_string_column_is_named(runner, capsys, dates, why):
     assert [
         row["day"] for row in runner("Table.Parse", "\n".join(["name;day", *(f"a;{day}" for day in dates)]))
     ] == dates
-    told = capsys.readouterr().out
-    assert f"{why}, so the whole column counts as text" in told if why else not told
+    output = capsys.readouterr().out
+    assert f"{why}, so the whole column counts as text" in output if why else not output
 
 
 @pytest.mark.parametrize(
@@ -547,9 +547,9 @@ def test_exports_of_other_systems(
     runner: ActivityRunner, capsys, text: str, dates: str, values: list | None, note: str
 ) -> None:
     rows = runner("Table.Parse", text, True, "", dates)
-    told = capsys.readouterr().out
+    output = capsys.readouterr().out
     assert values is None or [row["a"] for row in rows] == values
-    assert note in told if note else not told
+    assert note in output if note else not output
 
 
 def test_join_on_mixed_type_keys(runner):
@@ -629,7 +629,7 @@ def test_truncated_row_warns(runner: ActivityRunner, capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.parametrize(
-    ("text", "rows", "told"),
+    ("text", "rows", "expected"),
     [
         ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, ""),
         ("A17,1.5\nB2,2.5\n", 1, ""),
@@ -719,11 +719,11 @@ def test_truncated_row_warns(runner: ActivityRunner, capsys: pytest.CaptureFixtu
         "aligned with gaps",
     ],
 )
-def test_logs_of_instruments(runner: ActivityRunner, capsys: pytest.CaptureFixture[str], text, rows, told) -> None:
+def test_logs_of_instruments(runner: ActivityRunner, capsys: pytest.CaptureFixture[str], text, rows, expected) -> None:
     read = runner("Table.Parse", text)
     assert (len(read) if isinstance(rows, int) else read) == rows
     said = capsys.readouterr().out
-    assert told in said if told else not said
+    assert expected in said if expected else not said
 
 
 @pytest.mark.parametrize("name", ["n.jsonl", "n.json", "n.xlsx", "n.csv"])
@@ -759,7 +759,7 @@ def test_negative_number_string_is_not_formula(runner):
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("Depot,N\nNorth,10\nSouth,20\nAll depots,30", 'the row "All depots"'),
         ("Depot,N\nNorth,10\nSouth,20\nAll Saints,31", ""),
@@ -767,10 +767,10 @@ def test_negative_number_string_is_not_formula(runner):
         ("Depot,N\nNorth,100\nSouth,200\nWest,300", ""),
     ],
 )
-def test_totals_under_other_names_are_reported(runner, capsys, text, told):
+def test_totals_under_other_names_are_reported(runner, capsys, text, expected):
     runner("Table.Parse", text)
     printed = capsys.readouterr().out
-    assert told in printed if told else not printed
+    assert expected in printed if expected else not printed
 
 
 def test_warnings_cover_only_selected_sheet(runner, capsys):
@@ -837,11 +837,11 @@ def test_detection_limit_is_not_header(runner, capsys):
     assert "column names" not in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("encoding", "is_told"), [("mac-roman", True), ("cp1252", False)])
-def test_a_list_of_an_old_mac_is_reported(runner, capsys, encoding, is_told):
+@pytest.mark.parametrize(("encoding", "is_reported"), [("mac-roman", True), ("cp1252", False)])
+def test_a_list_of_an_old_mac_is_reported(runner, capsys, encoding, is_reported):
     (runner.root / "towns.csv").write_bytes("Town\nMünchen\nOrléans\n".encode(encoding))
     runner("Table.Read", "towns.csv")
-    assert ("is read as windows-1252" in capsys.readouterr().out) is is_told
+    assert ("is read as windows-1252" in capsys.readouterr().out) is is_reported
 
 
 def test_workbook_shows_fractional_seconds(runner):
@@ -968,7 +968,7 @@ def test_null_words_are_empty_in_workbook(runner, value):
 
 
 @pytest.mark.parametrize(
-    ("text", "point", "is_told"),
+    ("text", "point", "is_reported"),
     [
         ("No,Size\n1,25.012\n2,24.998", ",", True),
         ("No;Size\n1;25,012\n2;24,998", ".", True),
@@ -977,9 +977,9 @@ def test_null_words_are_empty_in_workbook(runner, value):
         ("No;Size\n1;25.012\n2;24.998", ",", False),
     ],
 )
-def test_measurement_read_as_thousands_warns(runner, capsys, text, point, is_told):
+def test_measurement_read_as_thousands_warns(runner, capsys, text, point, is_reported):
     assert runner("Table.Parse", text, decimal=point)[1]["Size"] == 24998
-    assert ("is read as 24998" in capsys.readouterr().out) is is_told
+    assert ("is read as 24998" in capsys.readouterr().out) is is_reported
 
 
 @pytest.mark.parametrize("first", ["+0.01", "open"])

@@ -117,7 +117,7 @@ def test_invalid_pattern_has_position(runner: ActivityRunner, pattern: str, reas
 
 
 @pytest.mark.parametrize(
-    ("text", "pattern", "is_told"),
+    ("text", "pattern", "is_reported"),
     [
         ("a1\r\nb2\r\n", r"(?m)\d$", True),
         ("a1\nb2\n", r"(?m)\d$", False),
@@ -126,10 +126,10 @@ def test_invalid_pattern_has_position(runner: ActivityRunner, pattern: str, reas
         ("a$1\r\nb2\r\n", r"(?m)^a[$]", False),
     ],
 )
-def test_missed_line_ends_warn(runner, capsys, text, pattern, is_told):
+def test_missed_line_ends_warn(runner, capsys, text, pattern, is_reported):
     runner("Text.Matches", text, pattern)
     runner("Text.ReplacePattern", text, pattern, "")
-    assert capsys.readouterr().out.count(r"write \r?$ for $") == 2 * is_told
+    assert capsys.readouterr().out.count(r"write \r?$ for $") == 2 * is_reported
 
 
 def test_ambiguous_pattern_emits_no_python_warning(runner: ActivityRunner) -> None:

@@ -363,11 +363,11 @@ def test_empty_avi_frames_keep_time(runner, tmp_path):
     assert (info.frames, info.duration_seconds) == (40, pytest.approx(1.6, abs=0.03))
 
 
-@pytest.mark.parametrize(("sound", "is_told"), [(1.6, False), (2.6, True)])
-def test_trailing_audio_warns(runner, tmp_path, capsys, sound, is_told):
+@pytest.mark.parametrize(("sound", "is_reported"), [(1.6, False), (2.6, True)])
+def test_trailing_audio_warns(runner, tmp_path, capsys, sound, is_reported):
     write_video(tmp_path / "film.mp4", sound=sound)
     runner("Video.Convert", runner("Video.FromBlob", runner.blobs.put_file(tmp_path / "film.mp4")))
-    assert ("1.0 s of sound after its last image" in capsys.readouterr().out) is is_told
+    assert ("1.0 s of sound after its last image" in capsys.readouterr().out) is is_reported
 
 
 @pytest.mark.parametrize(("sound", "is_short", "is_cut"), [(0.8, 1, 0), (3.0, 0, 0), (3.4, 0, 0), (7.0, 0, 1)])
@@ -376,9 +376,9 @@ def test_audio_length_mismatch_warns(runner, tmp_path, capsys, sound, is_short, 
     write_video(tmp_path / "music.mp4", sound=sound)
     film, music = (runner.blobs.put_file(tmp_path / name) for name in ("film.mp4", "music.mp4"))
     runner("Video.AddSound", runner("Video.FromBlob", film), music)
-    told = capsys.readouterr().out
-    assert told.count("of the 3.2 s of the video: the rest is silent") == is_short
-    assert told.count("is cut off with the video, after 3.2 s") == is_cut
+    output = capsys.readouterr().out
+    assert output.count("of the 3.2 s of the video: the rest is silent") == is_short
+    assert output.count("is cut off with the video, after 3.2 s") == is_cut
 
 
 def test_timestamp_only_frame_rate_keeps_length(runner, tmp_path):

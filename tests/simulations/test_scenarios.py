@@ -91,9 +91,9 @@ def test_the_command_line_gives_figures_a_trace_and_its_status(tmp_path: Path, c
     trace = tmp_path / "trace.txt"
     arguments = ["killed", "--seed", "1", "--size", "4,5", "--json", "--trace", str(trace)]
     assert main(arguments) == 0
-    told = json.loads(capsys.readouterr().out)
-    assert [each["size"] for each in told] == [4, 5]
-    assert all(each["passed"] for each in told)
+    output = json.loads(capsys.readouterr().out)
+    assert [each["size"] for each in output] == [4, 5]
+    assert all(each["passed"] for each in output)
     assert " killed peer" in trace.read_text(encoding="utf-8")
 
 

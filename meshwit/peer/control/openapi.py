@@ -42,8 +42,8 @@ class DescribedRoute(Route):
     """A route with OpenAPI metadata.
 
     Args:
-        form: the body type; None without a body.
-        deed: the handler, which supplies the description and response type; a path means a file.
+        form: the body type; None without a body, and `bytes` for a file.
+        action: the handler, which supplies the description and response type; a path means a file.
         queries: the JSON type of each query parameter.
 
     Attributes:
@@ -123,7 +123,8 @@ def _operation(route: DescribedRoute, answer: dict[str, Any], body: dict[str, An
         },
     }
     if body is not None:
-        found["requestBody"] = {"content": {"application/json": {"schema": body}}}
+        content = {"application/octet-stream": {}} if route.form is bytes else {"application/json": {"schema": body}}
+        found["requestBody"] = {"content": content}
     return found
 
 
@@ -136,8 +137,10 @@ def _is_stream(action: Callable[..., Any]) -> bool:
 
 
 def _response_type(action: Callable[..., Any]) -> Any:
-    """The response type: one event for a stream, bytes for a file."""
+    """The response type: one event for a stream, bytes for a file, and anything for a plain endpoint."""
     hint = _hint_of(action)
     if hint is Path:
         return bytes
+    if hint is Response:
+        return Any
     return get_args(hint)[0] if _is_stream(action) else hint

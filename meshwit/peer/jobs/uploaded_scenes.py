@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
-from starlette.routing import BaseRoute, Route
+from starlette.routing import BaseRoute
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
@@ -22,6 +22,7 @@ from meshwit.peer.control.api import JobsApi, PeerError, Submission
 from meshwit.peer.control.browser.uploads import BrowserUploads, upload_folder, uploaded_files
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.json_routes import post_route
+from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.plugins.blender.frame_lists import frame_labels
 from meshwit.plugins.blender.render_script import build_script
 from meshwit.plugins.blender.render_work import RenderDetails, Work, refer_to
@@ -50,8 +51,9 @@ class UploadedScene(msgspec.Struct, frozen=True):
 
 def upload_routes(jobs: JobsApi, store: BlobSource) -> list[BaseRoute]:
     """The routes for uploading files and rendering them."""
+    receive = BrowserUploads().receive
     return [
-        Route("/v1/uploads/{upload}", BrowserUploads().receive, methods=["PUT"]),
+        DescribedRoute("/v1/uploads/{upload}", receive, "PUT", form=bytes, action=receive, queries={"path": "string"}),
         post_route("render", UploadedScene, render_upload, lambda asked: render_upload(jobs, store, asked)),
     ]
 

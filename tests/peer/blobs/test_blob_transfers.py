@@ -196,8 +196,8 @@ def test_an_empty_blob_is_fetched():
 
 def test_unsolicited_chunk_is_misbehaviour():
     core = BlobTransfers(random.Random(1), lambda _: True, SETTINGS)
-    told = core.receive(peer(1), encode(Chunk(HASH, 0, b"x")), 0.0)
-    assert [type(each) for each in told] == [effects.SourceMisbehaved]
+    reported = core.receive(peer(1), encode(Chunk(HASH, 0, b"x")), 0.0)
+    assert [type(each) for each in reported] == [effects.SourceMisbehaved]
 
 
 HASHES = st.sampled_from([HASH, content_hash(b"other")])

@@ -72,11 +72,11 @@ def test_expired_outcome_is_reported_after_events(jobs, tmp_path):
     jobs.on_attach = lose
     with ServedJobs(tmp_path, jobs) as served, attached(served, jobs, seen.append) as job:
         lost = pytest.raises(PeerError, match="until yesterday")
-        with lost as told:
+        with lost as reported:
             job.wait(30)
 
-    assert not isinstance(told.value, PeerGoneError)
-    assert (told.value.hint, seen) == ("keep them longer: --keep", [events.Completed(at=1.0)])
+    assert not isinstance(reported.value, PeerGoneError)
+    assert (reported.value.hint, seen) == ("keep them longer: --keep", [events.Completed(at=1.0)])
 
 
 def test_refused_command_does_not_affect_job(jobs, tmp_path):
@@ -269,10 +269,10 @@ def test_failed_lookup_gives_reason(jobs, tmp_path, quick):
     jobs.known = []
     with ServedJobs(tmp_path, jobs) as second:
         watching = Watching(jobs, started, lambda: second.client, within_s=0.1)
-        with pytest.raises(PeerGoneError, match="not found again: there is no job a1b2c3") as told:
+        with pytest.raises(PeerGoneError, match="not found again: there is no job a1b2c3") as raised:
             watching.job.wait()
 
-    assert "meshwit attach a1b2c3" in told.value.hint
+    assert "meshwit attach a1b2c3" in raised.value.hint
 
 
 def test_kill_stops_lookup(jobs, tmp_path, quick):

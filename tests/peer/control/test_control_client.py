@@ -55,10 +55,10 @@ def test_commands_reach_peer(tmp_path):
 
 
 def test_peer_error_carries_hint(tmp_path):
-    with ServedPeer(tmp_path) as served, pytest.raises(PeerError) as told:
+    with ServedPeer(tmp_path) as served, pytest.raises(PeerError) as raised:
         served.client.expel(DEN.id)
 
-    assert (told.value.message, told.value.hint) == ("a peer does not expel itself", "leave instead: meshwit leave")
+    assert (raised.value.message, raised.value.hint) == ("a peer does not expel itself", "leave instead: meshwit leave")
 
 
 def test_peer_bug_is_reported_and_not_fatal(tmp_path):

@@ -26,12 +26,12 @@ JOB = "a1b2c3"
 class Hook(BaseHTTPRequestHandler):
     """Takes requests, and refuses the first."""
 
-    told: list[dict[str, str]] = []
+    notifications: list[dict[str, str]] = []
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.told.append(json.loads(body))
-        self.send_response(503 if len(self.told) == 1 else 200)
+        self.notifications.append(json.loads(body))
+        self.send_response(503 if len(self.notifications) == 1 else 200)
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
@@ -41,7 +41,7 @@ class Hook(BaseHTTPRequestHandler):
 @pytest.fixture
 def hook() -> Iterator[str]:
     """The address of a server on this device."""
-    Hook.told = []
+    Hook.notifications = []
     with HTTPServer(("127.0.0.1", 0), Hook) as server:
         threading.Thread(target=server.serve_forever).start()
         yield f"http://127.0.0.1:{server.server_port}/ended?key=1"
@@ -67,17 +67,20 @@ def set_state(jobs: FakeJobs, state: str) -> None:
 @pytest.mark.skipif(sys.platform == "win32", reason="the command is written for a POSIX shell")
 def test_command_hook_survives_restart(tmp_path: Path) -> None:
     """It sees the job in its environment, and runs once for each of: held, ended."""
-    jobs, told = FakeJobs(tmp_path / "blobs"), tmp_path / "told"
+    jobs, reported = FakeJobs(tmp_path / "blobs"), tmp_path / "notifications"
     with ServedJobs(tmp_path, jobs) as served:
-        ask(served, f'echo "$MESHWIT_JOB_ID $MESHWIT_JOB_STATE $MESHWIT_JOB_TEXT" >> "{told}"')
+        ask(served, f'echo "$MESHWIT_JOB_ID $MESHWIT_JOB_STATE $MESHWIT_JOB_TEXT" >> "{reported}"')
         set_state(jobs, "held")
-        wait_for(told.exists)
+        wait_for(reported.exists)
     file = tmp_path / "peers" / "1" / FILE_NAME
     assert file.stat().st_mode & 0o077 == 0
     set_state(jobs, "completed")
     with ServedJobs(tmp_path, jobs):
-        wait_for(lambda: file.read_text() == "[]" and told.read_text().count("\n") == 2)
-    assert told.read_text().splitlines() == [f"{JOB} held Main is held: ", f"{JOB} completed Main completed after 4 s"]
+        wait_for(lambda: file.read_text() == "[]" and reported.read_text().count("\n") == 2)
+    assert reported.read_text().splitlines() == [
+        f"{JOB} held Main is held: ",
+        f"{JOB} completed Main completed after 4 s",
+    ]
 
 
 def test_webhook_retries_until_accepted(tmp_path: Path, hook: str) -> None:
@@ -85,9 +88,9 @@ def test_webhook_retries_until_accepted(tmp_path: Path, hook: str) -> None:
     with ServedJobs(tmp_path, jobs) as served:
         ask(served, hook)
         set_state(jobs, "failed")
-        wait_for(lambda: len(Hook.told) == 2)
-    assert Hook.told[0] == Hook.told[1]
-    assert (Hook.told[0]["id"], Hook.told[0]["state"]) == (JOB, "failed")
+        wait_for(lambda: len(Hook.notifications) == 2)
+    assert Hook.notifications[0] == Hook.notifications[1]
+    assert (Hook.notifications[0]["id"], Hook.notifications[0]["state"]) == (JOB, "failed")
 
 
 def test_a_device_without_notifications_says_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -98,8 +101,8 @@ def test_a_device_without_notifications_says_so(tmp_path: Path, monkeypatch: pyt
 
 
 def test_a_command_runs_in_the_folder_of_its_job(tmp_path: Path) -> None:
-    asyncio.run(send_notification("echo x > told", JobView(id=JOB, state="completed"), str(tmp_path)))
-    assert (tmp_path / "told").read_text().strip() == "x"
+    asyncio.run(send_notification("echo x > notifications", JobView(id=JOB, state="completed"), str(tmp_path)))
+    assert (tmp_path / "notifications").read_text().strip() == "x"
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="the command is written for a POSIX shell")
@@ -112,11 +115,11 @@ def test_the_log_says_why_a_command_has_failed(caplog: pytest.LogCaptureFixture)
 
 @pytest.mark.skipif(sys.platform == "win32", reason="the command is written for a POSIX shell")
 def test_resumed_job_notifies_too(tmp_path: Path):
-    jobs, told = FakeJobs(tmp_path / "blobs"), tmp_path / "told"
+    jobs, reported = FakeJobs(tmp_path / "blobs"), tmp_path / "notifications"
     with ServedJobs(tmp_path, jobs) as served:
-        ask(served, f'echo $MESHWIT_JOB_STATE >> "{told}"')
+        ask(served, f'echo $MESHWIT_JOB_STATE >> "{reported}"')
         set_state(jobs, "failed")
-        wait_for(told.exists)
+        wait_for(reported.exists)
         set_state(jobs, "completed")
         served.client.resume_job(JOB)
-        wait_for(lambda: told.read_text().split() == ["failed", "completed"])
+        wait_for(lambda: reported.read_text().split() == ["failed", "completed"])

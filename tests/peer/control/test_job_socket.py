@@ -276,25 +276,25 @@ def raises(reason: Exception):
 def test_a_script_with_errors_is_refused_with_its_diagnostics(jobs, tmp_path):
     found = [Diagnostic("WIT203", "unknown activity `A.B`", (0, 3), "did you mean `A.C`?", "write that")]
     jobs.on_submit = raises(ScriptError(found, "Job:Main() {}", "job.wit"))
-    with ServedJobs(tmp_path, jobs) as served, pytest.raises(ScriptError) as told:
+    with ServedJobs(tmp_path, jobs) as served, pytest.raises(ScriptError) as raised:
         start_job(served.client, make_request(jobs), jobs.codec)
 
-    assert told.value.diagnostics == found
-    assert told.value.filename == "job.wit"
+    assert raised.value.diagnostics == found
+    assert raised.value.filename == "job.wit"
 
 
 @pytest.mark.parametrize(
-    ("reason", "kind", "told"),
+    ("reason", "kind", "expected"),
     [
         (PeerError("it rests", "wake it"), PeerError, "it rests"),
         (ValueError("parameter `n` is missing"), ArgumentsRefusedError, "parameter `n` is missing"),
         (ZeroDivisionError("as a bug would"), PeerError, "bug in meshwit: ZeroDivisionError"),
     ],
 )
-def test_peer_refusal_is_reported(jobs, tmp_path, reason, kind, told):
+def test_peer_refusal_is_reported(jobs, tmp_path, reason, kind, expected):
     jobs.on_submit = raises(reason)
     with ServedJobs(tmp_path, jobs) as served:
-        with pytest.raises(kind, match=told):
+        with pytest.raises(kind, match=expected):
             start_job(served.client, make_request(jobs), jobs.codec)
         assert served.client.mesh()
 

@@ -220,9 +220,9 @@ def test_caller_is_listed_as_one_job(tmp_path, monkeypatch):
             assert executor.submit(importable.broken, 5).exception(PATIENCE_S)
         attached = meshwit.attach(job.id)
         assert "went to the program itself" in attached.result(PATIENCE_S).trace[0]
-        first, *told, last = attached.events()
+        first, *reported, last = attached.events()
         assert first.job == "photos.py" and isinstance(last, Completed)
-        (failed,) = (each for each in told if isinstance(each, ItemFailed | Completed))
+        (failed,) = (each for each in reported if isinstance(each, ItemFailed | Completed))
         assert "cannot divide 5" in failed.failure.message
 
 

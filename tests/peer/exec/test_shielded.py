@@ -9,12 +9,12 @@ from meshwit.peer.exec.cancel_shield import run_shielded
 
 def test_work_is_finished_before_a_cancellation_is_raised() -> None:
     async def main() -> list[str]:
-        told: list[str] = []
+        reported: list[str] = []
         goes_on = asyncio.Event()
 
         async def work() -> None:
             await goes_on.wait()
-            told.append("finished")
+            reported.append("finished")
 
         waiting = asyncio.ensure_future(run_shielded(work()))
         for _ in range(3):
@@ -25,7 +25,7 @@ def test_work_is_finished_before_a_cancellation_is_raised() -> None:
         goes_on.set()
         with pytest.raises(asyncio.CancelledError):
             await waiting
-        return told
+        return reported
 
     assert asyncio.run(main()) == ["finished"]
 

@@ -335,15 +335,15 @@ def run_with_takeovers(
         cut = rng.randint(0, len(term.kept))
         elapsed = term.elapsed
         after = term.fail_over(f"p{number}", cut=cut, now=rng.choice((0.0, 1000.0)))
-        told = list(after.view)
+        reported = list(after.view)
         for effect in term.kept[cut:]:  # retained by a worker, or replicated to another peer
             if isinstance(effect, RecordResults) and rng.random() < 0.5:
-                told.append(effect)
+                reported.append(effect)
                 after.apply(after.leader.learned(effect.path, effect.numbers, effect.values, after.now))
         if rng.random() < 0.7:
             term.hand_over(after)
         term = after.starts(elapsed + rng.choice((0.0, 0.5)))
-        term.known_records = told
+        term.known_records = reported
     term.ends(rng)
     return term
 

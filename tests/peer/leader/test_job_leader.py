@@ -409,15 +409,15 @@ def test_progress_is_rate_limited():
     for number in range(400):
         job.at(job.now + 0.001)
         job.ends(number, seconds=1.0)
-    told = job.events_of(events.Progressed)
-    assert 3 <= len(told) <= 4
-    done, failed = told[-1].done, told[-1].failed
+    reported = job.events_of(events.Progressed)
+    assert 3 <= len(reported) <= 4
+    done, failed = reported[-1].done, reported[-1].failed
     assert 250 < done < 400
     assert failed == 0
-    assert told[-1].total == 1000
-    assert told[-1].rate == pytest.approx(1000, rel=0.05)
-    assert told[-1].remaining_low_s <= told[-1].remaining_s <= told[-1].remaining_high_s
-    assert told[-1].remaining_s == pytest.approx((1000 - done) / 2, rel=0.05)
+    assert reported[-1].total == 1000
+    assert reported[-1].rate == pytest.approx(1000, rel=0.05)
+    assert reported[-1].remaining_low_s <= reported[-1].remaining_s <= reported[-1].remaining_high_s
+    assert reported[-1].remaining_s == pytest.approx((1000 - done) / 2, rel=0.05)
 
 
 def test_final_progress_is_complete():

@@ -143,17 +143,17 @@ def test_an_item_named_twice_in_one_message_counts_once():
 def test_reports_from_unassigned_peer_are_ignored(worker):
     job = LeaderHarness(grid(4), workers=[peer("here"), peer("den", 0)] if worker else [peer("here")])
     held = job.holds("here")
-    told, given, den = len(job.events), len(job.given), PeerId("den")
+    reported, given, den = len(job.events), len(job.given), PeerId("den")
     job.ends(*range(4), at="den", printed={0: "hello"})
     job.ends(*range(4), at="den", failing={0: "no"}, kind="killed")
     job.apply(job.leader.begun(1, den, range(8), 0.0))
     job.apply(job.leader.given_back(1, den, [*held, 99], 0.0))
     job.apply(job.leader.worker_died(1, den, 3, "killed by signal 9", 0.0))
-    assert (len(job.events), len(job.given), job.holds("here")) == (told, given, held)
+    assert (len(job.events), len(job.given), job.holds("here")) == (reported, given, held)
     if not worker:
         job.apply(job.leader.granted(1, den, 8, 0.0))
         job.apply(job.leader.refused(1, den, "no", 0.0))
-        assert (len(job.events), len(job.given), job.holds("here")) == (told, given, held)
+        assert (len(job.events), len(job.given), job.holds("here")) == (reported, given, held)
     assert job.works().variables == {"ys": DOUBLES[:4]}
     assert job.events_of(events.Progressed)[-1].peers.keys() == {"here"}
 
@@ -286,10 +286,10 @@ def test_controller_version_mismatch_excludes_peer():
     ]
     job = LeaderHarness(grid(8), workers=workers, owners=owners)
     assert {name for name, _ in job.openings} == {"here"}
-    told = left_out(job)
-    assert told["newer"] == "has lab 1.4.0, the job wants 1.2.3"
-    assert told["older"] == "has lab 0.9.0, the job wants 1.2.3"
-    assert told["without"] == "has no controller leader_harness:Lab, or lacks its dependencies"
+    reported = left_out(job)
+    assert reported["newer"] == "has lab 1.4.0, the job wants 1.2.3"
+    assert reported["older"] == "has lab 0.9.0, the job wants 1.2.3"
+    assert reported["without"] == "has no controller leader_harness:Lab, or lacks its dependencies"
 
 
 def test_max_clients_limits_and_replaces_peers():

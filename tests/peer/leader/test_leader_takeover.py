@@ -378,16 +378,16 @@ def test_impossible_held_batches_change_nothing():
 def test_remote_job_end_frees_workers():
     term = LeaderTerm(compile_job(grid(4))).starts()
     effects = term.leader.step_down(1.0, over=True)
-    told = {each.peer: each.message for each in effects if isinstance(each, SendToWorker)}
-    assert set(told) == {each.peer for each in term.openings}
-    assert set(told.values()) == {CloseStep(term.openings[0].step, True)}
+    reported = {each.peer: each.message for each in effects if isinstance(each, SendToWorker)}
+    assert set(reported) == {each.peer for each in term.openings}
+    assert set(reported.values()) == {CloseStep(term.openings[0].step, True)}
     assert term.leader.step_down(2.0, over=True) == []
 
 
 def test_deposed_leader_sends_nothing():
     term = LeaderTerm(compile_job("Pause(1000);" + grid(4))).starts()
     term.advance(1.0)
-    told, step = len(term.events), term.openings[0].step
+    reported, step = len(term.events), term.openings[0].step
     term.leader.step_down(1.0)
     here = PeerId("here")
     effects = term.leader.results(
@@ -397,7 +397,7 @@ def test_deposed_leader_sends_nothing():
     effects += term.leader.tick(9.0) + term.leader.pause(9.0) + term.leader.resume(9.0) + term.leader.cancel(9.0)
     effects += term.leader.learned(term.openings[0].path, [0], [1], 9.0) + term.leader.refused(step, DEN, "no", 9.0)
     effects += term.leader.granted(step, here, 4, 9.0) + term.leader.heard(here, 9.0) + term.leader.turn(9.0)
-    assert (effects, len(term.events), term.leader.state.value) == ([], told, "running")
+    assert (effects, len(term.events), term.leader.state.value) == ([], reported, "running")
     assert (term.leader.next_deadline(), term.leader.wants_turn) == (None, False)
     term.leader.check()
 

@@ -296,8 +296,8 @@ def test_attack_member_returns_own_pickle():
     """Its result would run any code in the program that called."""
     led = calling(peer("here", capabilities={}), peer("eve", capabilities=PICKLES))
     assert set(led.held) == {"here"}
-    (told,) = [each.peers for each in led.events if isinstance(each, events.PeersLeftOut)]
-    assert "meshwit mine" in told["eve"] and "--allow-pickle" in told["eve"]
+    (reported,) = [each.peers for each in led.events if isinstance(each, events.PeersLeftOut)]
+    assert "meshwit mine" in reported["eve"] and "--allow-pickle" in reported["eve"]
     led.apply(
         led.leader.results(
             number=1,

@@ -90,8 +90,8 @@ def test_only_large_buffers_go_by_reference(tmp_path):
         ((place, (name, size)),) = opened.shared.items()
         assert place == 0 and size == LARGE.nbytes
         assert bytes(leader.store.view(name)) == LARGE.tobytes()
-        told = leader.codec.decode(opened.header, [leader.store.view(name), *buffers])
-        assert np.array_equal(told["captured"][0], LARGE) and np.array_equal(told["captured"][1], MIDDLE)
+        reported = leader.codec.decode(opened.header, [leader.store.view(name), *buffers])
+        assert np.array_equal(reported["captured"][0], LARGE) and np.array_equal(reported["captured"][1], MIDDLE)
         leader.messenger.close()
 
     play(tmp_path, story)

@@ -251,7 +251,7 @@ class Lab:
         limit = time.monotonic() + PATIENCE_S
         while not condition():
             if time.monotonic() > limit:
-                raise AssertionError(f"it never came to this: {what}\n{self._told()}")
+                raise AssertionError(f"it never came to this: {what}\n{self._describe_peers()}")
             await asyncio.sleep(0.01)
 
     async def until_all_know(self, *devices: Device) -> None:
@@ -260,7 +260,7 @@ class Lab:
         for device in devices:
             await self.until(lambda each=device: each.alive() == names, f"{device.name} knows {sorted(names)}")
 
-    def _told(self) -> str:
+    def _describe_peers(self) -> str:
         lines = []
         for device in self.devices:
             if device.runs:

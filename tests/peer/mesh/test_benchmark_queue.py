@@ -67,28 +67,28 @@ def test_attempt_history_is_bounded():
 
 def test_need_is_republished_at_half_lifetime():
     """A script that runs every second causes no traffic."""
-    told = AnnouncedNeeds()
+    reported = AnnouncedNeeds()
 
-    assert told.add(["A", "B"], 0.0) == ["A", "B"]
-    assert told.add(["B", "A"], 1.0) == []
-    assert told.add(["A"], KEPT_S / 2) == ["B", "A"]
+    assert reported.add(["A", "B"], 0.0) == ["A", "B"]
+    assert reported.add(["B", "A"], 1.0) == []
+    assert reported.add(["A"], KEPT_S / 2) == ["B", "A"]
 
 
 def test_fresh_needs_are_merged():
     """A record replaces the one before it."""
-    told = AnnouncedNeeds()
-    told.add(["A"], 0.0)
+    reported = AnnouncedNeeds()
+    reported.add(["A"], 0.0)
 
-    assert told.add(["B"], 1.0) == ["A", "B"]
-    assert told.add(["C"], 0.5 + KEPT_S) == ["B", "C"]
-    assert told.add([], 1.0) == []
+    assert reported.add(["B"], 1.0) == ["A", "B"]
+    assert reported.add(["C"], 0.5 + KEPT_S) == ["B", "C"]
+    assert reported.add([], 1.0) == []
 
 
 def test_published_needs_are_bounded():
-    told = AnnouncedNeeds()
+    reported = AnnouncedNeeds()
 
-    assert told.add(MANY, 0.0) == MANY[:ACTIVITIES_MAX]
-    assert len(told.add(["new"], 1.0)) == ACTIVITIES_MAX
+    assert reported.add(MANY, 0.0) == MANY[:ACTIVITIES_MAX]
+    assert len(reported.add(["new"], 1.0)) == ACTIVITIES_MAX
     assert len(encode_need(["n" * 128] * 1000)) < 16 * 1024
 
 

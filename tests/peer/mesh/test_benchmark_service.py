@@ -31,9 +31,9 @@ def in_a_loop(folder, test, when="always"):
     """Runs `test(measuring, told, book)` with an empty book of rates."""
 
     async def main():
-        told = Published()
+        reported = Published()
         book = RateBook(folder, "hardware", installed())
-        test(BenchmarkService(told, when, lambda: {}, folder), told, book)
+        test(BenchmarkService(reported, when, lambda: {}, folder), reported, book)
 
     asyncio.run(main())
 
@@ -41,12 +41,12 @@ def in_a_loop(folder, test, when="always"):
 def test_only_local_needs_are_published(tmp_path):
     """Peers do not pass on needs of others, so that none can circulate for ever."""
 
-    def test(found, told, book):
+    def test(found, reported, book):
         found.need_announced(benchmark_queue.encode_need([MEASURABLE]))
-        assert told == []
+        assert reported == []
         found.need([MEASURABLE, "NewGuid", "Nix"])
         found.need([MEASURABLE])
-        ((topic, payload, expires_at),) = told
+        ((topic, payload, expires_at),) = reported
         assert (topic, benchmark_queue.decode_need(payload)) == (benchmark_queue.TOPIC, [MEASURABLE])
         assert 0 < expires_at - time.time() <= benchmark_queue.KEPT_S + 1
 
@@ -54,10 +54,10 @@ def test_only_local_needs_are_published(tmp_path):
 
 
 def test_activity_without_benchmark_is_not_published(tmp_path):
-    def test(found, told, book):
+    def test(found, reported, book):
         found.need(["NewGuid", "Nix"])
         found.update_load(FREE)
-        assert told == []
+        assert reported == []
         assert found._next_due(book) is None
 
     in_a_loop(tmp_path, test)
@@ -67,7 +67,7 @@ def test_measures_when_core_is_free(tmp_path, monkeypatch):
     """A rate is for one core, and too low if that core is shared."""
     monkeypatch.setattr(benchmark_service, "BUSY_PATIENCE_S", 1e9)
 
-    def test(found, told, book):
+    def test(found, reported, book):
         found.need_announced(benchmark_queue.encode_need([MEASURABLE]))
         assert found._next_due(book) is None, "nobody has looked yet"
         found.update_load(BUSY)
@@ -82,7 +82,7 @@ def test_busy_device_is_measured_eventually(tmp_path, monkeypatch):
     """After a while: the job that needs the rate may be the one that occupies all cores."""
     monkeypatch.setattr(benchmark_service, "BUSY_PATIENCE_S", 0.0)
 
-    def test(found, told, book):
+    def test(found, reported, book):
         found.need([MEASURABLE])
         found.update_load(BUSY)
         assert found._next_due(book) == MEASURABLE
@@ -93,7 +93,7 @@ def test_busy_device_is_measured_eventually(tmp_path, monkeypatch):
 def test_resting_device_never_measures(tmp_path, monkeypatch):
     monkeypatch.setattr(benchmark_service, "BUSY_PATIENCE_S", 0.0)
 
-    def test(found, told, book):
+    def test(found, reported, book):
         found.need([MEASURABLE])
         found.update_load(ON_BATTERY)
         assert found._next_due(book) is None
@@ -105,7 +105,7 @@ def test_resting_device_never_measures(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("known", ["before", "by another peer of this device"])
 def test_known_rate_is_not_remeasured(tmp_path, known):
-    def test(found, told, book):
+    def test(found, reported, book):
         rate = Rate(MEASURABLE, book.version_of(MEASURABLE), 10.0, "work/s", time.time())
         (book if known == "before" else RateBook(tmp_path, "hardware", installed())).add(rate)
         found.need([MEASURABLE])
@@ -118,7 +118,7 @@ def test_known_rate_is_not_remeasured(tmp_path, known):
         book.read_again()
         assert book.needed([MEASURABLE], {}) == []
         found._report_rates(book)
-        topic, payload, _ = told[-1]
+        topic, payload, _ = reported[-1]
         assert topic == peer_records.RATES
         assert decode_rates(payload) == {MEASURABLE: (10.0, "work/s")}
 
@@ -126,7 +126,7 @@ def test_known_rate_is_not_remeasured(tmp_path, known):
 
 
 def test_requested_names_are_bounded(tmp_path):
-    def test(found, told, book):
+    def test(found, reported, book):
         names = list(installed().offer.activities)
         for at in range(0, len(names), 50):
             found.need_announced(msgspec.msgpack.encode({"activities": names[at : at + 50]}))

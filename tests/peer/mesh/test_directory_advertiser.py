@@ -37,8 +37,8 @@ def test_addresses_of_others_never_raise(payload):
 
 
 def test_addresses_are_checked():
-    told = msgspec.msgpack.encode((("10.0.0.7", 7723), ("no host/", 1), ("::1", 99_999)))
-    assert addresses_in(told) == [("10.0.0.7", 7723)]
+    reported = msgspec.msgpack.encode((("10.0.0.7", 7723), ("no host/", 1), ("::1", 99_999)))
+    assert addresses_in(reported) == [("10.0.0.7", 7723)]
 
 
 def test_lookup_tracks_capability_changes():

@@ -133,9 +133,9 @@ def test_network_change_reports_all_again():
 
 def test_flood_is_bounded_and_admits_real_peer():
     seen = Sightings()
-    told = [seen.add(sighting(number), "4", 0.001 * number) for number in range(5_000)]
+    reported = [seen.add(sighting(number), "4", 0.001 * number) for number in range(5_000)]
     assert len(seen) == SIGHTINGS_MAX
-    assert NEWS_BURST <= sum(each is not None for each in told) < NEWS_BURST + 100
+    assert NEWS_BURST <= sum(each is not None for each in reported) < NEWS_BURST + 100
     assert seen.add(sighting(9_999), "4", 30) is not None
 
 
@@ -205,16 +205,16 @@ ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[3])}
 class Running:
     """Discovery in its own process, on one host of the lab."""
 
-    def __init__(self, host: Host, told: str = HASH) -> None:
+    def __init__(self, host: Host, reported: str = HASH) -> None:
         self.process = host.popen(
-            [sys.executable, "-c", PEER, told],
+            [sys.executable, "-c", PEER, reported],
             env=ENVIRONMENT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
         )
         self.instances: set[str] = set()
-        self._told: list[list[Any]] = []
+        self._unread: list[list[Any]] = []
 
     def say(self, word: str) -> None:
         assert self.process.stdin is not None
@@ -223,9 +223,9 @@ class Running:
 
     def until(self, kind: str) -> list[Any]:
         """The next output of that kind; others that come before it are kept for later calls."""
-        for place, words in enumerate(self._told):
+        for place, words in enumerate(self._unread):
             if words[0] == kind:
-                return self._told.pop(place)
+                return self._unread.pop(place)
         limit = threading.Timer(PATIENCE_S, self.process.kill)
         limit.start()
         try:
@@ -241,7 +241,7 @@ class Running:
                 self.instances.add(words[2])
             if words[0] == kind:
                 return words
-            self._told.append(words)
+            self._unread.append(words)
         raise AssertionError(f"ended without {kind!r}")
 
 
@@ -269,8 +269,8 @@ def test_hosts_discover_each_other(lab):
     assert (first.until("up"), second.until("up")) == (["up", ""], ["up", ""])
     for watcher, other in ((first, lab.host(1)), (second, lab.host(0))):
         # The record names no host, no user and no mesh: hash, port, addresses.
-        _, told, _, _ = found = watcher.until("found")
-        assert told == HASH
+        _, reported, _, _ = found = watcher.until("found")
+        assert reported == HASH
         assert hosts_of(found)[0] == other.address
     browsed = json.loads(lab.host(2).run([sys.executable, "-c", BROWSER], env=ENVIRONMENT))
     assert browsed[0][0] == HASH

@@ -65,8 +65,8 @@ def test_messages_are_exchanged_in_order(tmp_path):
         machines = Counting(5), Counting(5)
         effects: tuple[list, list] = [], []
         talks = [
-            JoinConversation(machine, stream, told.append)
-            for machine, stream, told in zip(machines, (near, far), effects, strict=True)
+            JoinConversation(machine, stream, reported.append)
+            for machine, stream, reported in zip(machines, (near, far), effects, strict=True)
         ]
         await asyncio.gather(talks[0].run([SendMessage(b"0")]), talks[1].run([]))
         assert machines[1].heard == [b"0", b"2", b"4", b"6", b"8"] and machines[0].heard == [

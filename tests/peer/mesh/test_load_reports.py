@@ -8,20 +8,22 @@ import pytest
 from meshwit.peer.mesh.load_reports import REFRESH_S, SPACING_S, should_announce
 from meshwit.peer.mesh.peer_records import LoadProfile
 
-TOLD = LoadProfile(free_slots=8, busy_cores=2.0, memory_free=8 << 30, battery=0.8, plugged_in=False, temperature_c=50.0)
+ANNOUNCED = LoadProfile(
+    free_slots=8, busy_cores=2.0, memory_free=8 << 30, battery=0.8, plugged_in=False, temperature_c=50.0
+)
 
 
 def changed(**fields) -> LoadProfile:
-    return msgspec.structs.replace(TOLD, **fields)
+    return msgspec.structs.replace(ANNOUNCED, **fields)
 
 
 def test_first_report_is_sent():
-    assert should_announce(None, TOLD, 0.0)
+    assert should_announce(None, ANNOUNCED, 0.0)
 
 
 def test_unchanged_load_is_rarely_resent():
-    assert not should_announce(TOLD, TOLD, REFRESH_S - 1)
-    assert should_announce(TOLD, TOLD, REFRESH_S)
+    assert not should_announce(ANNOUNCED, ANNOUNCED, REFRESH_S - 1)
+    assert should_announce(ANNOUNCED, ANNOUNCED, REFRESH_S)
 
 
 @pytest.mark.parametrize(
@@ -40,9 +42,9 @@ def test_unchanged_load_is_rarely_resent():
     ],
 )
 def test_important_changes_are_prompt_but_rate_limited(now):
-    assert should_announce(TOLD, now, SPACING_S)
-    assert should_announce(now, TOLD, SPACING_S)
-    assert not should_announce(TOLD, now, SPACING_S / 2)
+    assert should_announce(ANNOUNCED, now, SPACING_S)
+    assert should_announce(now, ANNOUNCED, SPACING_S)
+    assert not should_announce(ANNOUNCED, now, SPACING_S / 2)
 
 
 @pytest.mark.parametrize(
@@ -55,7 +57,7 @@ def test_important_changes_are_prompt_but_rate_limited(now):
     ],
 )
 def test_small_changes_are_not_sent(now):
-    assert not should_announce(TOLD, now, REFRESH_S - 1)
+    assert not should_announce(ANNOUNCED, now, REFRESH_S - 1)
 
 
 def test_threshold_scales_with_device():

@@ -79,9 +79,9 @@ def test_arbitrary_profile_never_raises(keeper, raw):
 
 
 def test_expulsion_is_persisted_and_reported_once(keeper, profile):
-    told = []
+    reported = []
     on_disk = []
-    keeper.on_change.append(told.append)
+    keeper.on_change.append(reported.append)
     keeper.on_change.append(lambda after: on_disk.append(profile.load_membership() == after))
     bob = chain_of(keeper, "bob")
     before = keeper.secrets()[0]
@@ -89,10 +89,10 @@ def test_expulsion_is_persisted_and_reported_once(keeper, profile):
     assert keeper.is_expelled(device("bob").id)
     assert "expelled" in keeper.admits(encode_chain(bob), device("bob").public_key)
     assert keeper.admits_profile(device("bob").id, member_record(bob))
-    assert told == [keeper.membership] and on_disk == [True]
+    assert reported == [keeper.membership] and on_disk == [True]
     assert keeper.secrets()[0] != before and before in keeper.secrets(), "what is on its way is still read"
     assert not keeper.secret_is_stale
-    assert not keeper.add_expulsions([record, record]) and len(told) == 1
+    assert not keeper.add_expulsions([record, record]) and len(reported) == 1
 
 
 def test_invitees_of_expelled_are_removed_unless_kept(keeper):
@@ -105,12 +105,12 @@ def test_invitees_of_expelled_are_removed_unless_kept(keeper):
 
 
 def test_invalid_expulsions_are_ignored(keeper):
-    told = []
-    keeper.on_change.append(told.append)
+    reported = []
+    keeper.on_change.append(reported.append)
     stranger = sign_record(device("eve"), f"expel:{device('bob').id}", 1, b"\x93garbage")
     assert not keeper.add_expulsions([stranger, msgspec.structs.replace(stranger, signature=b"\0" * 64)])
     assert not keeper.add_expulsions([])
-    assert not told and not keeper.is_expelled(device("bob").id)
+    assert not reported and not keeper.is_expelled(device("bob").id)
 
 
 def test_remote_expulsion_marks_secret_stale(keeper, tmp_path):
@@ -138,12 +138,12 @@ def test_invalid_secrets_are_refused(keeper):
 
 
 def test_expulsion_applies_despite_full_disk(keeper, profile):
-    told = []
-    keeper.on_change.append(told.append)
+    reported = []
+    keeper.on_change.append(reported.append)
     profile.release()
     with pytest.raises(TrustError):
         keeper.expel(device("bob").id, {})
-    assert keeper.is_expelled(device("bob").id) and len(told) == 1
+    assert keeper.is_expelled(device("bob").id) and len(reported) == 1
 
 
 def test_cannot_expel_self(keeper):

@@ -39,11 +39,11 @@ class NewsHarness:
 
 async def line(*members: LinkedProfile) -> list[NewsHarness]:
     """Each linked to the next one only."""
-    told = [NewsHarness(each) for each in members]
+    reported = [NewsHarness(each) for each in members]
     for one, other in pairwise(members):
         await one.links.connect(other.id, [other.address])
         await until(lambda one=one, other=other: one.id in other.links.links)
-    return told
+    return reported
 
 
 def chains(*members: LinkedProfile) -> dict:
@@ -56,12 +56,12 @@ def secret(member: LinkedProfile):
 
 def test_expulsion_and_new_secret_propagate(tmp_path):
     async def test(ada, bob, cid):
-        told = await line(ada, bob, cid)
+        reported = await line(ada, bob, cid)
         before = secret(ada)
         ada.keeper.expel(device("eve").id, chains(ada, bob, cid))
         await until(lambda: cid.keeper.is_expelled(device("eve").id) and secret(cid) == secret(ada))
         assert secret(ada) != before and not cid.keeper.secret_is_stale
-        assert not any(each.complaints for each in told)
+        assert not any(each.complaints for each in reported)
 
     run_in_mesh(tmp_path, "ada bob cid", test)
 
@@ -112,7 +112,7 @@ def test_expelled_and_its_invitees_get_no_secret(tmp_path, kind):
 
 def test_messages_from_expelled_are_ignored(tmp_path):
     async def test(ada, bob):
-        told, _ = await line(ada, bob)
+        reported, _ = await line(ada, bob)
         ada.keeper.expel(bob.id, chains(ada, bob))
         mine = secret(ada)
         bob.keeper.renew_secret()
@@ -121,18 +121,18 @@ def test_messages_from_expelled_are_ignored(tmp_path):
         link.send(Channel.MEMBERSHIP, msgspec.msgpack.encode(Standing(bob.keeper.secrets_for_members())))
         link.send(Channel.MEMBERSHIP, msgspec.msgpack.encode(Approve("somebody")))
         link.send(Channel.MEMBERSHIP, b"last")
-        await until(lambda: told.complaints)
-        assert secret(ada) == mine and not told.approved
+        await until(lambda: reported.complaints)
+        assert secret(ada) == mine and not reported.approved
 
     run_in_mesh(tmp_path, "ada bob", test)
 
 
 def test_approval_is_forwarded_to_admitting_member(tmp_path):
     async def test(ada, bob):
-        told, other = await line(ada, bob)
+        reported, other = await line(ada, bob)
         assert other.news.ask_to_approve(ada.id, "waiting")
-        await until(lambda: told.approved)
-        assert told.approved == [("waiting", bob.id)]
+        await until(lambda: reported.approved)
+        assert reported.approved == [("waiting", bob.id)]
         assert not other.news.ask_to_approve(device("nobody").id, "waiting")
 
     run_in_mesh(tmp_path, "ada bob", test)
@@ -154,11 +154,11 @@ def test_approval_is_forwarded_to_admitting_member(tmp_path):
 )
 def test_malformed_message_is_only_reported(tmp_path, raw):
     async def test(ada, bob):
-        told, _ = await line(ada, bob)
+        reported, _ = await line(ada, bob)
         before = ada.keeper.membership
         bob.links.links[ada.id].send(Channel.MEMBERSHIP, raw)
-        await until(lambda: told.complaints)
-        assert told.complaints[0][0] == bob.id
+        await until(lambda: reported.complaints)
+        assert reported.complaints[0][0] == bob.id
         assert ada.keeper.membership == before and bob.id in ada.links.links
 
     run_in_mesh(tmp_path, "ada bob", test)
@@ -180,8 +180,8 @@ def test_compromised_secret_is_rotated(tmp_path, monkeypatch):
 
 def test_no_rotation_after_close(tmp_path):
     async def test(ada, bob):
-        told = NewsHarness(ada)
-        told.news.close()
+        reported = NewsHarness(ada)
+        reported.news.close()
         record = bob.keeper.expel(device("eve").id, chains(ada, bob))
         ada.keeper.add_expulsions([record])
         assert ada.keeper.secret_is_stale  # and no timer is left, which is checked at the end

@@ -69,7 +69,7 @@ def test_founds_mesh_when_none_is_found(tmp_path):
         membership = found.membership
         assert bob.profile.load_membership() == membership and not membership.open
         assert membership.name == "bob" and not name_error(membership.mesh_name) and "@" in membership.mesh_name
-        assert membership.mesh_name in found.told and found.contacts == ()
+        assert membership.mesh_name in found.message and found.contacts == ()
         assert door.events == []
 
     run_near_meshes(tmp_path, test)
@@ -192,9 +192,9 @@ def test_invite_joins_only_its_mesh_unattended(tmp_path):
 @pytest.mark.parametrize("text", ["nonsense", "meshwit1", "meshwit1AAAA", " "])
 def test_invalid_invite_fails_immediately(tmp_path, text):
     async def test(bob, door):
-        with pytest.raises(UpError) as told:
+        with pytest.raises(UpError) as raised:
             await Newcomer(bob, door, invite=text).enter()
-        assert "meshwit invite --token" in told.value.hint
+        assert "meshwit invite --token" in raised.value.hint
 
     run_near_meshes(tmp_path, test)
 
@@ -204,9 +204,9 @@ def test_invite_to_unreachable_mesh_fails(tmp_path, monkeypatch):
 
     async def test(bob, door):
         token = door.admissions.new_token(1.0, [])
-        with pytest.raises(UpError, match="home") as told:
+        with pytest.raises(UpError, match="home") as raised:
             await Newcomer(bob, invite=token).enter()
-        assert "meshwit doctor" in told.value.hint
+        assert "meshwit doctor" in raised.value.hint
 
     run_near_meshes(tmp_path, test)
 
@@ -214,9 +214,9 @@ def test_invite_to_unreachable_mesh_fails(tmp_path, monkeypatch):
 def test_expelled_device_stops_retrying(tmp_path):
     async def test(bob, door):
         door.member.keeper.expel(bob.id, {})
-        with pytest.raises(UpError, match="expelled") as told:
+        with pytest.raises(UpError, match="expelled") as raised:
             await Newcomer(bob, door).enter()
-        assert "meshwit leave" in told.value.hint
+        assert "meshwit leave" in raised.value.hint
 
     run_near_meshes(tmp_path, test)
 

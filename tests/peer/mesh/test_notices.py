@@ -7,11 +7,11 @@ from meshwit.peer.mesh.owner_notices import STANDS_S, Notices
 
 
 def test_notice_is_sent_once_and_lasts_until_resolved():
-    told, now = [], [0.0]
+    reported, now = [], [0.0]
     copied, complaints = [], []
     notices = Notices(
         PeerId("me"),
-        lambda kind, text: told.append(text),
+        lambda kind, text: reported.append(text),
         lambda peer: "den",
         lambda: copied.append(1),
         lambda peer, why: complaints.append(peer),
@@ -23,8 +23,8 @@ def test_notice_is_sent_once_and_lasts_until_resolved():
         notices.add_duplicate_identity(PeerId("other"))
     notices.misbehaved(PeerId("other"), "sends nonsense")
     assert copied and complaints == ["other"]
-    assert len(told) == 3
-    assert all("meshwit leave, then meshwit up" in text for text in told)
+    assert len(reported) == 3
+    assert all("meshwit leave, then meshwit up" in text for text in reported)
     assert len(notices.standing()) == 3
     notices.accepted()
     assert [each.state for each in notices.standing()] == ["fail", "fail"]

@@ -109,8 +109,8 @@ def test_gpus_are_named_with_their_number():
 def test_views_serialize_for_any_peer_data(member, name, value):
     """As JSON, in which true is no number and there is no infinity."""
     said = msgspec.structs.replace(member, capabilities={**member.capabilities, name: value})
-    told = decode(encode(said), MemberProfile)
-    views = peer_views([known("me", me=True), known("other", member=told)], "1.0")
+    reported = decode(encode(said), MemberProfile)
+    views = peer_views([known("me", me=True), known("other", member=reported)], "1.0")
     assert msgspec.json.decode(msgspec.json.encode(views), type=list[PeerView]) == views
     assert sum(view.share for view in views) == pytest.approx(1)
 

@@ -88,7 +88,7 @@ def test_cached_rate_is_published_at_start(tmp_path):
             await device.peer.rate("Nix", True)
         await device.down()
         await device.up()
-        await lab.until(lambda: MEASURABLE in view(device, "ada").rates, "it is told")
+        await lab.until(lambda: MEASURABLE in view(device, "ada").rates, "it is reported")
         assert await device.peer.rate(MEASURABLE, False) == measured
 
     run_in_lab(tmp_path, test)

@@ -264,18 +264,18 @@ def test_cache_size_is_bounded(tmp_path):
 
 
 def test_rates_in_gossip():
-    told = encode_rates([make_rate(), Rate("Bench.Read", "1", 2e6, "work/s", 2.0)])
-    assert decode_rates(told) == {"Bench.Run": (5.0, "tasks/s"), "Bench.Read": (2e6, "work/s")}
+    reported = encode_rates([make_rate(), Rate("Bench.Read", "1", 2e6, "work/s", 2.0)])
+    assert decode_rates(reported) == {"Bench.Run": (5.0, "tasks/s"), "Bench.Read": (2e6, "work/s")}
     assert decode_rates(encode_rates([])) == {}
 
 
 def test_record_keeps_newest_rates():
-    told = [make_rate(f"Bench.{'x' * 100}{number:03d}", at=float(number)) for number in range(2 * RATES_MAX)]
-    payload = encode_rates(told)
+    reported = [make_rate(f"Bench.{'x' * 100}{number:03d}", at=float(number)) for number in range(2 * RATES_MAX)]
+    payload = encode_rates(reported)
     assert len(payload) <= RECORD_BYTES_MAX
     known = decode_rates(payload)
-    assert told[-1].activity in known
-    assert told[0].activity not in known
+    assert reported[-1].activity in known
+    assert reported[0].activity not in known
 
 
 @pytest.mark.parametrize(

@@ -81,8 +81,8 @@ class Mesh:
         if peer not in self.linked or peer in self.silent:
             return
         if isinstance(message, JobListQuery):
-            told = JobList(message.key, msgspec.msgpack.encode(self.jobs[peer]))
-            asyncio.get_running_loop().call_soon(self.remote_jobs.received, peer, told, ())
+            reported = JobList(message.key, msgspec.msgpack.encode(self.jobs[peer]))
+            asyncio.get_running_loop().call_soon(self.remote_jobs.received, peer, reported, ())
         elif isinstance(message, WatchJob) and self.refuses:
             refused = JobOutcome(message.key, why="it has not ended, as far as this device knows")
             asyncio.get_running_loop().call_soon(self.remote_jobs.received, peer, refused, ())
@@ -301,9 +301,9 @@ def test_files_that_one_peer_lacks_are_fetched_from_another():
             if not isinstance(message, WatchJob):
                 answer(peer, message, buffers)
                 return
-            told, beside = outcome_message(message.key, JobScript("", "", ""), ENDED, codec)
+            reported, beside = outcome_message(message.key, JobScript("", "", ""), ENDED, codec)
             beside[-1] = msgspec.msgpack.encode([("ab" * 32, 5)])
-            asyncio.get_running_loop().call_soon(mesh.remote_jobs.received, peer, told, beside)
+            asyncio.get_running_loop().call_soon(mesh.remote_jobs.received, peer, reported, beside)
 
         mesh.jobs = {peer: [JobView(id="job", state="cancelled")] for peer in (LEADER, OTHER)}
         mesh.say, mesh.fetch = say, fetch

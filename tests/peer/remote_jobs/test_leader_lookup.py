@@ -18,18 +18,18 @@ class Shelf:
     """Records by name, as in the directory."""
 
     def __init__(self) -> None:
-        self.told: dict[str, list[tuple[PeerId, bytes]]] = {}
+        self.published: dict[str, list[tuple[PeerId, bytes]]] = {}
 
     async def publish(self, kind: str, name: str, payload: bytes, ttl_s: int) -> int:
         assert kind == "job"
-        self.told.setdefault(name, []).append((ME, payload))
+        self.published.setdefault(name, []).append((ME, payload))
         return 1
 
     async def withdraw(self, kind: str, name: str) -> None:
-        self.told[name] = [each for each in self.told.get(name, []) if each[0] != ME]
+        self.published[name] = [each for each in self.published.get(name, []) if each[0] != ME]
 
     async def find(self, kind: str, name: str) -> list[Any]:
-        return [SimpleNamespace(owner=owner, payload=payload) for owner, payload in self.told.get(name, [])]
+        return [SimpleNamespace(owner=owner, payload=payload) for owner, payload in self.published.get(name, [])]
 
 
 def make_lookup(shelf: Shelf, needed: bool = True) -> tuple[LeaderLookup, list[PeerId]]:
@@ -50,9 +50,9 @@ def test_a_leader_publishes_its_record_and_withdraws_it():
         asyncio.set_event_loop(runner.get_loop())
         directory, _ = make_lookup(shelf)
         directory.set_leader("job", ME, 3)
-        assert shelf.told == {"job": [(ME, msgspec.msgpack.encode(3))]}
+        assert shelf.published == {"job": [(ME, msgspec.msgpack.encode(3))]}
         directory.set_leader("job", OTHER, 4)
-        assert shelf.told == {"job": []}
+        assert shelf.published == {"job": []}
 
 
 def test_nothing_is_published_if_all_members_are_linked():
@@ -60,12 +60,12 @@ def test_nothing_is_published_if_all_members_are_linked():
     directory, reached = make_lookup(shelf, needed=False)
     directory.set_leader("job", ME, 1)
     asyncio.run(directory.find("job"))
-    assert (shelf.told, reached) == ({}, [])
+    assert (shelf.published, reached) == ({}, [])
 
 
 def test_latest_epoch_wins():
     shelf = Shelf()
-    shelf.told["job"] = [
+    shelf.published["job"] = [
         (OTHER, msgspec.msgpack.encode(2)),
         (PeerId("old"), msgspec.msgpack.encode(1)),
         (PeerId("liar"), b"nonsense"),

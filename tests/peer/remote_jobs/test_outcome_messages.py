@@ -21,9 +21,9 @@ def test_partial_results_are_sent(tmp_path):
         JobState.FAILED, {"n": 1, "none": None, "picture": blob}, [2], ["told"], error, {"xs": {0: 4, 7: 5}}
     )
     codec = Codec([store.wire_type()])
-    told, buffers = outcome_message(1, JobScript("text", "a.wit", "Main"), outcome, codec)
-    assert not told.why
-    assert read_outcome(told, buffers, codec) == outcome
+    reported, buffers = outcome_message(1, JobScript("text", "a.wit", "Main"), outcome, codec)
+    assert not reported.why
+    assert read_outcome(reported, buffers, codec) == outcome
     assert blobs_of(buffers) == [(blob.hash, blob.size)]
 
 

@@ -81,8 +81,8 @@ def test_events_longer_than_a_frame_arrive(tmp_path: Path):
         outcome = await followed.outcome()
         assert outcome.state is JobState.COMPLETED
         assert outcome.trace == [f"{text}{x}" for x in range(COUNT)]
-        told = [event.text for event in pair.seen if isinstance(event, events.Traced)]
-        assert told == outcome.trace[: len(told)] and len(told) > 15_000
+        reported = [event.text for event in pair.seen if isinstance(event, events.Traced)]
+        assert reported == outcome.trace[: len(reported)] and len(reported) > 15_000
         assert max(len(each.events) for each in pair.heard if isinstance(each, JobEvents)) <= EVENTS_MAX
         followed.detach()
 
@@ -97,8 +97,8 @@ def test_frame_sized_string_in_outcome(tmp_path: Path):
         (tmp_path / "gate").touch()
         outcome = await followed.outcome()
         assert [len(text) for text in outcome.trace] == [3_000_000]
-        told = [event.text for event in pair.seen if isinstance(event, events.Traced)]
-        assert told == ["x" * 1000 + "… (3,000,000 characters)"]
+        reported = [event.text for event in pair.seen if isinstance(event, events.Traced)]
+        assert reported == ["x" * 1000 + "… (3,000,000 characters)"]
         followed.detach()
 
     play(tmp_path, scene)
@@ -114,8 +114,8 @@ def test_follower_looks_for_next_leader(tmp_path: Path):
         await until(lambda: list(tmp_path.glob("1 *")), "it runs")
         pair.leader.leader_service.step_down(job.job)
         (tmp_path / "gate").touch()
-        told = await until(lambda: [each for each in pair.heard if isinstance(each, JobOutcome)], "it is told")
-        assert "another peer leads it" in told[0].why
+        reported = await until(lambda: [each for each in pair.heard if isinstance(each, JobOutcome)], "it is reported")
+        assert "another peer leads it" in reported[0].why
         followed.detach()
 
     play(tmp_path, scene)
@@ -127,8 +127,8 @@ def test_a_peer_with_too_many_watchers_refuses_more(tmp_path: Path, monkeypatch)
     async def scene(pair: Pair) -> None:
         job = WatchedJob(pair.leader, WAITS, str(tmp_path), str(tmp_path / "gate"), "")
         pair.other.services.say(pair.leader.me, WatchJob(9, job.job.id))
-        told = await until(lambda: [each for each in pair.heard if isinstance(each, JobOutcome)], "it is told")
-        assert "clients already follow its jobs" in told[0].why
+        reported = await until(lambda: [each for each in pair.heard if isinstance(each, JobOutcome)], "it is reported")
+        assert "clients already follow its jobs" in reported[0].why
         (tmp_path / "gate").touch()
         await job.ends()
 

@@ -68,9 +68,10 @@ def test_close_results_share_record():
 def test_outcome_of_rejected_values_is_recorded():
     """Its disk had no room for their blobs, say: who leads next must not find values that nobody has."""
     log = writer()
-    told = report([0, 1], [5, 6], 1)
+    reported = report([0, 1], [5, 6], 1)
     log.record(
-        RecordResults((3,), 0, 7, A, [0, 1], [None, None]), WorkerReport(told.peer, told.done, told.buffers, unfit=True)
+        RecordResults((3,), 0, 7, A, [0, 1], [None, None]),
+        WorkerReport(reported.peer, reported.done, reported.buffers, unfit=True),
     )
     (record,) = log.close()
     assert values_of(record) == [None, None]
@@ -80,10 +81,10 @@ def test_outcome_of_rejected_values_is_recorded():
 def test_fully_accepted_report_is_not_reencoded():
     log = writer()
     array = np.arange(100_000.0)
-    told = report([0], [array])
-    log.record(RecordResults((3,), 0, 7, A, [0], [array]), told)
+    reported = report([0], [array])
+    log.record(RecordResults((3,), 0, 7, A, [0], [array]), reported)
     (record,) = log.close()
-    assert record.buffers[0] is told.buffers[0]
+    assert record.buffers[0] is reported.buffers[0]
 
 
 def test_partial_report_records_accepted_part():
@@ -97,9 +98,9 @@ def test_partial_report_records_accepted_part():
 
 def test_interleaved_results_are_kept_apart():
     log = writer()
-    told = report([0, 1], ["a", "b"], 1)
-    log.record(RecordResults((3,), 0, 7, A, [0, 1], ["a", "b"]), told)
-    log.record(RecordResults((4,), 0, 8, PeerId(""), [5, 6], ["x", "y"]), told)
+    reported = report([0, 1], ["a", "b"], 1)
+    log.record(RecordResults((3,), 0, 7, A, [0, 1], ["a", "b"]), reported)
+    log.record(RecordResults((4,), 0, 8, PeerId(""), [5, 6], ["x", "y"]), reported)
     first, second = log.close()
     assert (values_of(first), values_of(second)) == (["a", "b"], ["x", "y"])
 

@@ -101,51 +101,51 @@ def test_three_leaders_form_one_lineage():
 
 def test_empty_log_outside_lineage_is_consistent():
     """b and c stand between: c began over b's log, which had no answers, and whose root is the line's."""
-    told = logs(
+    reported = logs(
         a1=(began(), "A0"),
         b2=(began("a1:2"), "R0 R0 A0"),
         c3=(began("a1:2", "b2:3"), "R0 A0 R1"),
         d4=(began("a1:2"), ""),
     )
-    assert named(history(told).extras()) == ["b2:1", "b2:2", "b2:3", "c3:1", "c3:2"]
-    answered = {**told, log("c3"): [began("a1:2", "b2:4"), *bodies("R0")]}
+    assert named(history(reported).extras()) == ["b2:1", "b2:2", "b2:3", "c3:1", "c3:2"]
+    answered = {**reported, log("c3"): [began("a1:2", "b2:4"), *bodies("R0")]}
     assert named(history(answered).extras()) == ["b2:1", "b2:2", "b2:3"]
 
 
 def test_basis_outside_lineage_invalidates_records():
-    told = logs(
+    reported = logs(
         a1=(began(), "A0"),
         b2=(began("a1:2"), "A0"),
         c2=(began("a1:2", rank=1), ""),
         d3=(began("a1:2", "b2:2", "c2:1"), "R0"),
         e4=(began("a1:2"), ""),
     )
-    assert named(history(told).extras()) == ["b2:1"]
+    assert named(history(reported).extras()) == ["b2:1"]
 
 
 def test_decisions_and_outcomes_are_never_taken_over():
-    told = history(logs(a1=(began(), "A0 D O S0 I0"), b2=(began("a1:1"), "")))
-    assert named(told.extras()) == ["a1:1", "a1:4", "a1:5"]
+    reported = history(logs(a1=(began(), "A0 D O S0 I0"), b2=(began("a1:1"), "")))
+    assert named(reported.extras()) == ["a1:1", "a1:4", "a1:5"]
 
 
 def test_invalid_since_matches_no_command():
-    told = history(logs(a1=(began(), "R-1 R1 A0 R2"), b2=(began("a1:1"), "")))
-    assert named(told.extras()) == ["a1:3"]
+    reported = history(logs(a1=(began(), "R-1 R1 A0 R2"), b2=(began("a1:1"), "")))
+    assert named(reported.extras()) == ["a1:3"]
 
 
 # --- what is not there -------------------------------------------------------------------------------------------
 
 
 def test_lineage_is_truncated_and_reports_gaps():
-    told = logs(a1=(began(), "A0 A1"), b2=(began("a1:3"), "A0"), c3=(began("a1:3", "b2:2"), ""))
-    holes = history(told, {log("a1"): 2, log("b2"): 1, log("c3"): 1})
+    reported = logs(a1=(began(), "A0 A1"), b2=(began("a1:3"), "A0"), c3=(began("a1:3", "b2:2"), ""))
+    holes = history(reported, {log("a1"): 2, log("b2"): 1, log("c3"): 1})
     assert named(holes.lineage()) == ["a1:2", "b2:1", "c3:1"]
     assert holes.lacking() == [(log("a1"), 2, 3), (log("b2"), 1, 2)]
-    without = history(told, {log("a1"): 3, log("c3"): 1})
+    without = history(reported, {log("a1"): 3, log("c3"): 1})
     assert named(without.lineage()) == ["c3:1"]
     assert without.lacking() == [(log("b2"), 0, 2)]
     assert without.extras() == []
-    assert history(told).lacking() == []
+    assert history(reported).lacking() == []
 
 
 @pytest.mark.parametrize(
@@ -153,9 +153,9 @@ def test_lineage_is_truncated_and_reports_gaps():
     [["a1:9"], ["h9:3"], ["b2:1"], ["a1:-4"], ["a1:0"], ["c2:1"], ["a1:1", "a1:2", "h1:1"], ["h1:99999999"]],
 )
 def test_malformed_basis_is_harmless(basis):
-    told = history(logs(a1=(began(), "A0 A1"), b2=(began(*basis), "A0"), c2=(began("b2:1", rank=-5), "A0")))
-    assert named(told.lineage())[-1] == "b2:2"
-    told.extras()
+    reported = history(logs(a1=(began(), "A0 A1"), b2=(began(*basis), "A0"), c2=(began("b2:1", rank=-5), "A0")))
+    assert named(reported.lineage())[-1] == "b2:2"
+    reported.extras()
 
 
 def test_long_lineage_does_not_recurse():
@@ -174,13 +174,13 @@ def test_long_lineage_does_not_recurse():
 
 @pytest.mark.parametrize(("number", "kind"), [(3, "A"), (-1, "A"), (2, "began"), (99, "began")])
 def test_log_is_append_only(number, kind):
-    told = history(logs(a1=(began(), "A0")))
+    reported = history(logs(a1=(began(), "A0")))
     with pytest.raises(ValueError, match=r"continue|begins"):
-        told.add(log("a1"), number, began() if kind == "began" else body(kind, 0))
+        reported.add(log("a1"), number, began() if kind == "began" else body(kind, 0))
     with pytest.raises(ValueError, match="begins"):
-        told.add(log("b2"), 0, body("A", 0))
-    assert not told.add(log("a1"), 1, body("A", 0))
-    assert told.versions == {log("a1"): 2}
+        reported.add(log("b2"), 0, body("A", 0))
+    assert not reported.add(log("a1"), 1, body("A", 0))
+    assert reported.versions == {log("a1"): 2}
 
 
 # --- properties --------------------------------------------------------------------------------------------------
@@ -283,14 +283,14 @@ def test_consistency_matches_definition(mesh, part):
     """Against the definition, word by word."""
     of = random_logs(mesh)
     held = {each: recorded[: some_of(of, part).get(each, 0)] for each, recorded in of.items()}
-    told = history(held)
-    line = dict(told.lineage())
+    reported = history(held)
+    line = dict(reported.lineage())
     for log_id, recorded in held.items():
         for number, record in enumerate(recorded):
             issued = isinstance(record, AnswerRecord | ResultsRecord | StepEndRecord | IntentRecord | SleepRecord)
             expected = issued and defined(held, line, log_id, record.since)
-            assert told.consistent(log_id, number) == expected
-            assert ((log_id, number) in told.extras()) == (expected and number >= line.get(log_id, 0))
+            assert reported.consistent(log_id, number) == expected
+            assert ((log_id, number) in reported.extras()) == (expected and number >= line.get(log_id, 0))
 
 
 def defined(held: Bodies, line: Versions, each: tuple, since: int) -> bool:

@@ -231,8 +231,10 @@ def test_killed_peer_leaks_nothing(tmp_path: Path):
 
 def _seen(name: str, *before: str) -> bool:
     code = f"from meshwit.peer.transport.shared_memory.shared_folder import find; print(find({name!r}) is not None)"
-    told = subprocess.run([*before, sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
-    return told.stdout.strip() == "True"
+    reported = subprocess.run(
+        [*before, sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True
+    )
+    return reported.stdout.strip() == "True"
 
 
 def test_folder_is_visible_only_in_same_mount_namespace():

@@ -54,14 +54,14 @@ def test_kernel_times_out_silent_device():
 def test_duplicate_key_keeps_first_and_notifies_both(tmp_path):
     async def main():
         async with peers(tmp_path, "b", "twin", "twin") as (b, first, second):
-            told: dict[str, list] = {"b": [], "first": [], "second": []}
+            reported: dict[str, list] = {"b": [], "first": [], "second": []}
             for name, peer in (("b", b), ("first", first), ("second", second)):
-                peer.links.on_double = told[name].append
+                peer.links.on_double = reported[name].append
             first.links.keep(b.id, [b.address])
             await b.until(lambda: b.ups() == 1)
             second.links.keep(b.id, [b.address])
-            await b.until(lambda: all(told.values()))
-            assert {*told["b"], *told["first"], *told["second"]} == {first.id}
+            await b.until(lambda: all(reported.values()))
+            assert {*reported["b"], *reported["first"], *reported["second"]} == {first.id}
             await first.until(lambda: first.ups() == 2 and len(second.failed) >= 3)
             assert second.ups() == 0
             assert b.ups() == 2, "the first lost its link once, by the message that told it"
@@ -90,9 +90,9 @@ def test_linked_copy_is_notified_when_original_returns(tmp_path):
             await first.links.connect(b.id, [b.address])
             second.links.keep(b.id, [b.address])
             await second.until(second.ups)
-            told: list = []
-            second.links.on_double = told.append
+            reported: list = []
+            second.links.on_double = reported.append
             first.links.keep(b.id, [b.address])
-            await second.until(lambda: told)
+            await second.until(lambda: reported)
 
     run(main)

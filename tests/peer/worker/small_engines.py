@@ -186,8 +186,8 @@ class WatchedJob:
     @property
     def peers(self) -> dict[str, int]:
         """Items done by each peer, of the latest step."""
-        told = [event.peers for event in self.seen if isinstance(event, events.Progressed)]
-        return dict(told[-1]) if told else {}
+        reported = [event.peers for event in self.seen if isinstance(event, events.Progressed)]
+        return dict(reported[-1]) if reported else {}
 
 
 async def until(true: Callable[[], Any], what: str) -> Any:

@@ -18,15 +18,15 @@ class Task:
         )
 
     def run(self, seconds):
-        told = []
+        reported = []
         for _ in range(int(4 * seconds)):
             self.now += 0.25
-            told += [text for *_, text in self.early.news(self.now)]
-        return "".join(told)
+            reported += [text for *_, text in self.early.news(self.now)]
+        return "".join(reported)
 
     def end(self):
-        texts, told = self.early.ended(3, 0, {5: join_streams(self.printed, self.stderr)})
-        return texts[5][told.get(5, 0) :]
+        texts, output = self.early.ended(3, 0, {5: join_streams(self.printed, self.stderr)})
+        return texts[5][output.get(5, 0) :]
 
 
 def test_short_task_output_is_one_chunk():

@@ -161,8 +161,8 @@ def test_worker_start_failure_loses_no_item(stage, tmp_path):
             broken._pool._crew._config["path"] = 3  # not a list: the worker process ends before it is ready
             job = WatchedJob(leader, NOTES, str(tmp_path / "notes"), 40, 0.02)
             outcome = await job.ends()
-            told = [each for each in job.seen if isinstance(each, events.PeersLeftOut)]
-            return list(outcome.variables["ys"]), job.peers, told
+            reported = [each for each in job.seen if isinstance(each, events.PeersLeftOut)]
+            return list(outcome.variables["ys"]), job.peers, reported
 
     values, peers, left_out = stage.run(main())
     assert values == [x * x for x in range(40)]

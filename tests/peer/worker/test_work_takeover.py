@@ -78,7 +78,7 @@ class Kept(HostHarness):
         for number in list(self.pool):
             self.apply(self.host.batches.begun(number))
 
-    def told(self) -> list[tuple[PeerId, int, list[int], bool]]:
+    def list_reports(self) -> list[tuple[PeerId, int, list[int], bool]]:
         """Batches in `HeldBatches` messages: leader, number, items, `begun`."""
         return [
             (leader, batch.batch, list(batch.items.numbers), batch.begun)
@@ -244,7 +244,7 @@ def test_unavailable_blob_fails_only_its_orphan_batch():
     assert at.feed(9) == [(ADA, (0,))]
     assert at.sent[1:] == []
     at.takes_over(BOB)
-    assert [items for _, _, items, _ in at.told()] == [[0]]
+    assert [items for _, _, items, _ in at.list_reports()] == [[0]]
 
 
 # --- a new leader --------------------------------------------------------------------------------------------------
@@ -258,7 +258,12 @@ def test_handover_lists_batches_and_results_then_ends():
     at.takes_over(BOB)
     kinds = [type(message) for _, message in at.sent]
     assert kinds == [HeldBatches, KeptResults, HandoverDone]
-    assert at.told() == [(BOB, 1, [1], True), (BOB, 2, [2], False), (BOB, 3, [3], False), (BOB, 4, [4, 5], False)]
+    assert at.list_reports() == [
+        (BOB, 1, [1], True),
+        (BOB, 2, [2], False),
+        (BOB, 3, [3], False),
+        (BOB, 4, [4, 5], False),
+    ]
     [(_, redone)] = at.heard(KeptResults)
     assert (redone.job, redone.path, redone.header) == ("job", PATH, b"values (0,)")
     assert at.heard(HandoverDone) == [(BOB, HandoverDone("job", 2))]
@@ -367,7 +372,7 @@ def test_take_back_survives_leader_loss():
     at.recall(ADA, 1, [1, 3])
     at.leaves(ADA)
     at.takes_over(BOB)
-    assert [items for _, _, items, _ in at.told()] == [[0, 1], [2], [4, 5]]
+    assert [items for _, _, items, _ in at.list_reports()] == [[0, 1], [2], [4, 5]]
     [recall] = at.recalls
     at.host.batches.on_taken_back(recall.batches[0], [1])
     at.apply(at.host.recalled(recall.step, [3, 1], at.now))
@@ -386,7 +391,7 @@ def test_orphan_waits_for_notified_leader():
     at.advance(limits.ORPHAN_S - 1)
     assert at.ended == []
     at.takes_over(CEM)
-    assert [leader for leader, *_ in at.told()][-4:] == [CEM] * 4
+    assert [leader for leader, *_ in at.list_reports()][-4:] == [CEM] * 4
     at.lead(CEM, adopted=[(4, 9)])
     assert at.feed(9) == [(ADA, (4, 5))]
 
@@ -397,7 +402,7 @@ def test_reconnected_leader_recovers_everything():
     at.sent.clear()
     at.leaves(ADA)
     at.resend(ADA)
-    assert [number for _, number, _, _ in at.told()] == [1, 3, 4]
+    assert [number for _, number, _, _ in at.list_reports()] == [1, 3, 4]
     assert at.redone() == [(ADA, [2])]
     assert at.heard(HandoverDone) == [(ADA, HandoverDone("job", 1))]
     at.lead(ADA, 1, adopted=[(1, 11), (3, 12), (4, 13)])
@@ -449,7 +454,7 @@ def test_live_leader_is_superseded():
     """This happens when two parts of a mesh find each other again."""
     at = busy_worker()
     at.takes_over(BOB)
-    assert [leader for leader, *_ in at.told()] == [BOB] * 4
+    assert [leader for leader, *_ in at.list_reports()] == [BOB] * 4
     at.sent.clear()
     at.assign(ADA, 1, [9])
     at.drop(ADA, 1, [0])
@@ -469,7 +474,7 @@ def test_higher_term_opening_supersedes_unannounced():
     at.ends(0, 1)
     assert at.done() == []
     at.takes_over(BOB)
-    assert [items for _, _, items, _ in at.told()] == [[2], [3], [4, 5]]
+    assert [items for _, _, items, _ in at.list_reports()] == [[2], [3], [4, 5]]
     assert at.redone() == [(BOB, [0, 1])]
     at.assign(BOB, 7, [50])
     assert (BOB, (50,)) in at.feed(9), "its own step is as it was"
@@ -481,7 +486,7 @@ def test_a_peer_that_leads_and_works_follows_the_same_rules():
     at.assign(ME, 1, [0], [1])
     at.feed(1)
     at.takes_over(CEM)
-    assert [(leader, items) for leader, _, items, _ in at.told()] == [(CEM, [0]), (CEM, [1])]
+    assert [(leader, items) for leader, _, items, _ in at.list_reports()] == [(CEM, [0]), (CEM, [1])]
     at.close(ME)
     at.lead(CEM, 3, adopted=[(1, 1), (2, 2)])
     at.ends(0)
@@ -661,7 +666,7 @@ def test_attack_orphan_flood_ends_oldest(monkeypatch):
     at.leaves(ADA)
     assert len(at.ended) == 3
     at.takes_over(BOB)
-    assert [items for _, _, items, _ in at.told()] == [[3], [4]]
+    assert [items for _, _, items, _ in at.list_reports()] == [[3], [4]]
 
 
 def test_attack_duplicate_open_leaves_one_orphan():
@@ -673,7 +678,7 @@ def test_attack_duplicate_open_leaves_one_orphan():
     at.leaves(ADA)
     assert len(at.ended) == 1
     at.takes_over(BOB)
-    assert len(at.told()) == 1
+    assert len(at.list_reports()) == 1
 
 
 # --- whatever happens ----------------------------------------------------------------------------------------------
@@ -711,7 +716,7 @@ class Succession(RuleBasedStateMachine):
     @rule(leader=leaders, resend=st.booleans())
     def take_over(self, leader, resend):
         (self.at.resend if resend else self.at.takes_over)(leader)
-        self.heard_of[leader] = {number for to, number, _, _ in self.at.told() if to == leader}
+        self.heard_of[leader] = {number for to, number, _, _ in self.at.list_reports() if to == leader}
 
     @rule(leader=leaders)
     def leave(self, leader):

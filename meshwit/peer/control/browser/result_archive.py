@@ -57,6 +57,7 @@ def archive_routes(jobs: JobsApi, access: Access) -> list[BaseRoute]:
         return access.add_ticket(f"/v1/jobs/{quote(job, safe='')}/archive?save=true")
 
     async def endpoint(request: Request) -> Response:
+        """A ZIP archive with the files of a job that has ended."""
         try:
             stem, files = await _list_files(jobs, request.path_params["job"])
         except PeerError as error:
@@ -68,10 +69,9 @@ def archive_routes(jobs: JobsApi, access: Access) -> list[BaseRoute]:
         }
         return StreamingResponse(_stream(jobs, stem, files), headers=headers, media_type=ARCHIVE)
 
-    return [
-        job_get_route("download", download, download),
-        DescribedRoute("/v1/jobs/{job}/archive", endpoint, "GET", None, JobsApi.file),
-    ]
+    archive = DescribedRoute("/v1/jobs/{job}/archive", endpoint, "GET", form=None, action=endpoint)
+    archive.content_type = ARCHIVE
+    return [job_get_route("download", download, download), archive]
 
 
 async def _list_files(jobs: JobsApi, job: str) -> tuple[str, list[ArchivedFile]]:

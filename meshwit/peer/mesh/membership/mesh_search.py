@@ -82,7 +82,7 @@ class MeshPlace(msgspec.Struct, frozen=True):
 
     Attributes:
         contacts: member addresses learned while joining.
-        told: a message for the owner; empty if nothing was done.
+        message: a message for the owner; empty if nothing was done.
         host: certificate of the member that admitted this device or issued its token; None if unverified.
         way: the join method.
         own: the host claims to have the same owner as this device.
@@ -91,7 +91,7 @@ class MeshPlace(msgspec.Struct, frozen=True):
 
     membership: Membership
     contacts: tuple[Address, ...] = ()
-    told: str = ""
+    message: str = ""
     host: Certificate | None = None
     way: JoinMethod = JoinMethod.OPEN
     own: bool = False
