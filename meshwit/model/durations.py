@@ -6,8 +6,8 @@ import math
 import re
 from typing import Final
 
-_UNIT_S: Final = {"": 1, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
-_PART: Final = r"(\d*\.?\d+)\s*(sec|min|[smhdw]|\Z)"
+_UNIT_S: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
+_PART: Final = r"(\d*\.?\d+)\s*((?:sec(?:ond)?|min(?:ute)?|hour|day|week)s?|[smhdw]|\Z)"
 
 
 def format_duration(seconds: float) -> str:
@@ -25,7 +25,7 @@ def format_duration(seconds: float) -> str:
 
 
 def parse_duration(text: str, option: str, *, days_max: float = 40) -> float:
-    """The seconds of `90`, `1.5m`, `10 min`, `1h30m` or `2w`; 0 if empty. Raises ValueError, which names the option."""
+    """The seconds of `90`, `1.5m`, `10 min`, `1h30m` or `2 weeks`; 0 if empty. Raises ValueError, which names the option."""
     seconds = _count_seconds(text.lower()) if len(text) <= 100 else math.nan
     if not 0 <= seconds <= days_max * _UNIT_S["d"]:
         limit = f" of up to {days_max} days" if math.isfinite(days_max) else ""
@@ -40,4 +40,4 @@ def _count_seconds(text: str) -> float:
     except ValueError:
         if re.sub(_PART, "", text).strip():
             return math.nan
-        return sum(float(number) * _UNIT_S[unit] for number, unit in re.findall(_PART, text))
+        return sum(float(number) * _UNIT_S[unit[:1]] for number, unit in re.findall(_PART, text))

@@ -18,7 +18,10 @@ def test_only_block_sizes_use_binary_capitals():
     assert (read_size("1M", "--disk"), parse_block("1M")) == (10**6, 2**20)
 
 
-@pytest.mark.parametrize(("text", "seconds"), [("10min", 600), ("1h 30m", 5400), (".5 sec", 0.5), ("2W", 14 * 86_400)])
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [("10min", 600), ("1h 30m", 5400), (".5 sec", 0.5), ("2W", 14 * 86_400), ("1 day 2 Minutes", 86_520)],
+)
 def test_durations(text, seconds):
     assert durations.parse_duration(text, "--timeout") == read_duration(text, "--keep") == seconds
 

@@ -201,6 +201,14 @@ def test_undo_restores_a_job_and_spares_later_edits(shell):
 
 
 @long
+def test_undo_accepts_only_a_unique_title(shell):
+    shell("each --title Once touch ::: a; each --title twice touch ::: b; each --title twice touch ::: c")
+    report = shell("meshwit undo twice; meshwit undo once").stderr
+    assert "any of 2 jobs" in report
+    assert shell.files() == {"b": b"", "c": b""}
+
+
+@long
 @pytest.mark.parametrize("job", ["rm -r {}", "mv {} moved"])
 def test_an_obstacle_does_not_block_undo_or_later_jobs(shell, job):
     shell(f"mkdir d; echo old > d/f; each '{job}' ::: d; echo new > d")

@@ -20,7 +20,7 @@ app = CommandLine()
 
 @app.command()
 def undo(
-    job: Annotated[str, Argument(metavar="JOB", help="Job id or id prefix. Without one, jobs are listed.")] = "",
+    job: Annotated[str, Argument(metavar="JOB", help="Job id, id prefix or title. Without one, lists jobs.")] = "",
     dry_run: Annotated[bool, Option("--dry-run", help="Count the files, and change nothing.")] = False,
     forget: Annotated[bool, Option("--forget", help="Delete what is kept for the job, to free the space.")] = False,
     as_json: AsJson = False,
@@ -65,9 +65,13 @@ def _list_jobs(*, as_json: bool) -> None:
 
 
 def _find_journals(job: str) -> list[FolderJournal]:
-    found = [journal for journal, _ in reversed(journals.list_jobs()) if journal.header.job.startswith(job)]
+    found = [
+        journal
+        for journal, _ in reversed(journals.list_jobs())
+        if journal.header.job.startswith(job) or journal.header.title.casefold() == job.casefold()
+    ]
     if len(ids := {journal.header.job for journal in found}) > 1:
-        raise CommandError(f"{job} is the start of {len(ids)} ids", "`meshwit undo` lists them")
+        raise CommandError(f"`{job}` may be any of {len(ids)} jobs", "`meshwit undo` lists their ids")
     if not found:
         message = f"no changes of the job {job} are recorded on this device"
         raise CommandError(message, "`meshwit undo` lists the jobs that can be undone")

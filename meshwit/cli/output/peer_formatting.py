@@ -118,7 +118,7 @@ def format_mesh_heading(mesh: MeshView) -> str:
 
 
 def summarize_peers(peers: Sequence[PeerView]) -> str:
-    """Totals for a table that is too long to survey: `812 of 1,200 slots in use, 3 resting, 2 offline`."""
+    """Totals for a table that is too long to survey: `812 of 1,200 slots in use, 3 peers resting`."""
     online = [peer for peer in peers if peer.state in ("alive", "suspect")]
     working = [peer for peer in online if not (peer.resting or peer.drained)]
     in_use = sum(max(0, peer.slots - peer.free_slots) for peer in working if peer.load_known)
@@ -130,7 +130,7 @@ def summarize_peers(peers: Sequence[PeerView]) -> str:
         "offline": len(peers) - len(online),
     }
     slots = f"{in_use:,} of {count_text(sum(peer.slots for peer in working), 'slot')} in use"
-    return ", ".join([slots, *(f"{count:,} {state}" for state, count in counts.items() if count)])
+    return ", ".join([slots, *(f"{count_text(count, 'peer')} {state}" for state, count in counts.items() if count)])
 
 
 def format_power(peer: PeerView) -> str:

@@ -57,5 +57,5 @@ def await_standby(peer: ControlClient, job: str, say: Callable[[str], None]) -> 
     elif any(listed.state == "failed" for listed in peer.jobs_like(job)):
         say(f"the job has failed already; for the reason: meshwit result {job}")
     else:
-        say("nothing is sent ahead: the job is no longer running on this device")
+        say(f"the job has already ended on this device: meshwit status {job}")
     return view.stored

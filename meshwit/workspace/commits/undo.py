@@ -90,7 +90,7 @@ def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
     if journal.is_incomplete:
         notes.append("changes of Python calls on this device, and of runs in place, are not recorded, and stay")
     if has_records:
-        notes.append("the job's log or table still lists these runs: delete it before you use --resume")
+        notes.append("a job log or result table is not changed: delete any that lists these runs before --resume")
     return UndoReport(len(restored), len(created), list(dict.fromkeys(notes)))
 
 
