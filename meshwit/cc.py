@@ -43,7 +43,9 @@ def _compile_on_mesh(command: list[str]) -> None:
     if connection.connect_ex(address):
         if os.path.isfile(address) and 0 <= time.time() - os.path.getmtime(address) < NO_PEER_S:
             return
-        __import__("meshwit.client.builds.server_start", fromlist=["_"]).start_server(address)
+        __import__("meshwit.client.launching.server_start", fromlist=["_"]).start_server(
+            address, "meshwit.client.builds.server"
+        )
         connection.connect(address)
     connection.sendall(marshal.dumps((os.getcwd(), command, dict(os.environ))))
     connection.shutdown(_socket.SHUT_WR)

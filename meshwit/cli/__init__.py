@@ -4,6 +4,6 @@ Each command is a module of its own, imported when the command is called (`app.p
 --help` is quick. The exit code also reports the result (`client.errors`).
 """
 
-from meshwit.cli.app import main
+from meshwit.cli.entry import main
 
 __all__ = ["main"]

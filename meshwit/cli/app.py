@@ -45,6 +45,7 @@ COMMAND_GROUPS: Final = {
     "Run work": {
         "run": "Run a script and write its results to files.",
         "each": "Run a program once per input, on all devices.",
+        "exec": "Run one command on the best free device.",
         "render": "Render a Blender scene on all devices.",
         "train": "Run a torchrun script on several devices.",
     },

@@ -14,6 +14,7 @@ from typing import IO, Annotated, Final, TypeAlias
 
 import msgspec
 
+from meshwit.files.program_control import ProgramControl, ProgramProgress
 from meshwit.lazy import lazy_module
 
 _tempfile = lazy_module("tempfile")
@@ -41,6 +42,8 @@ class OutputCursor(msgspec.Struct, frozen=True):
 
     attempt: str = ""
     offsets: tuple[_Offset, _Offset] = (0, 0)
+    control: ProgramControl | None = None
+    """For that attempt, from its caller."""
 
 
 class OutputChunk(msgspec.Struct, frozen=True):
@@ -50,6 +53,8 @@ class OutputChunk(msgspec.Struct, frozen=True):
     stdout: bytes = b""
     stderr: bytes = b""
     is_program: bool = False
+    progress: ProgramProgress | None = None
+    """The answer to a `control`."""
 
 
 def make_output_folder() -> Path:

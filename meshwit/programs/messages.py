@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import msgspec
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.files.program_control import ControlKey
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.observations import TaskObservations
@@ -21,6 +22,20 @@ HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
 """A secret and the caller's folder in hexadecimal, joined by `:`. Like all such variables, it stays on the device."""
 Packed: TypeAlias = tuple[bytes, list[Blob]]
 """An encoded message, and the blobs that the mesh must deliver with it."""
+
+
+class RunAttachment(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Lets the caller reach a running program; see `ProgramControl`.
+
+    Attributes:
+        streams_input: its stdin arrives that way, instead of with the request.
+        merges_output: its stdout goes to its stderr, which keeps their order.
+    """
+
+    key: ControlKey
+    streams_input: bool = False
+    merges_output: bool = False
+    output_bytes_max: int | None = None
 
 
 class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -89,6 +104,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     local_paths: tuple[bytes, ...] = ()
     caller_variables: dict[str, str] = {}
     is_away: bool = False
+    attachment: RunAttachment | None = None
     trace: bytes = b""
     reply: bytes = b""
 
@@ -104,6 +120,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         was_group_killed: some of those were not detached servers, and may have had work to finish.
         proof: the secret of `HOME_VARIABLE`, if it ran on the caller's device; see also `derive_view_proof`.
         observations: if it ran in a file view.
+        stdin_used: the bytes that it has read, if its request has an `attachment`.
         why_no_view: why a device that should have mounted one could not.
         why_in_place: completes "it ...", if the caller's device could not copy the folder.
         missing_locales: the caller's locales that the device replaced by a neutral one.
@@ -126,6 +143,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     why_in_place: str = ""
     missing_locales: list[str] = []
     observations: TaskObservations | None = None
+    stdin_used: int = 0
     why_no_view: str = ""
     was_group_killed: bool = False
 

@@ -15,9 +15,11 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
+from meshwit.programs.attached_streams import AttachedStreams
 from meshwit.programs.orphaned_processes import await_idle, name_unfinished, select_living
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
+from meshwit.system.standard_streams import default_signal_options
 
 if TYPE_CHECKING:
     import psutil
@@ -82,6 +84,7 @@ def run_process(
     timeout_s: float | None,
     on_start: Callable[[Callable[[], None]], None] | None = None,
     launcher: Spawner | None = None,
+    signaller: AttachedStreams | None = None,
 ) -> ProcessEnd:
     """Run a process with these standard streams until it ends, in a view if there is a `launcher`. Raises OSError."""
     timed_out = threading.Event()
@@ -105,7 +108,10 @@ def run_process(
                 stderr=streams[2],
                 pass_fds=lifeline[:1],
                 **SYSTEM.own_group_options,
+                **(default_signal_options() if signaller else {}),
             )
+        if signaller:
+            signaller.pid = process.pid
         stack.callback(_end, process, threading.Event())
         if lifeline:
             SYSTEM.die_when_closed(lifeline[0], process.pid)

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from meshwit.files.live_output import announce_output
+from meshwit.programs.attached_streams import AttachedStreams
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
@@ -71,11 +72,25 @@ class RunningProgram:
         with contextlib.ExitStack() as stack:
             streams = [stack.enter_context(stdin.open("rb", buffering=0))]
             streams += [stack.enter_context(open(private / name, "ab", 0)) for name in ("stdout", "stderr")]
+            attached = None
+            if request.attachment:
+                in_copy = launcher is None and not host.is_home
+                attached = AttachedStreams(request.attachment, private, streams, in_copy=in_copy)
+                stack.callback(attached.close)
             stack.enter_context(announce_output(private, roots))
             stack.callback(os.umask, os.umask(request.umask & 0o077))
             started, began = time.time(), time.monotonic()
-            ended = run_process(arguments, folder, self.variables, streams, request.timeout_s, on_start, launcher)
-        if ended.code in (-15, 143) and not (ended.timed_out or host.is_home):
+            ended = run_process(
+                arguments,
+                folder,
+                self.variables,
+                attached.streams if attached else streams,
+                timeout_s=request.timeout_s,
+                on_start=on_start,
+                launcher=launcher,
+                signaller=attached,
+            )
+        if ended.code in (-15, 143) and not (ended.timed_out or host.is_home or (attached and attached.signal_count)):
             time.sleep(SHUTDOWN_S)
         reply = RunReply(
             exit_code=max(0, ended.code),
@@ -88,7 +103,10 @@ class RunningProgram:
             timed_out=ended.timed_out,
             proof=self.proof,
             missing_locales=self.missing_locales,
+            stdin_used=attached.stdin_used if attached else 0,
         )
+        if attached and attached.error:
+            return reply.failed(f"its output could not be stored: {attached.error.strerror}")
         if ended.timed_out:
             return reply.failed(f"timed out after {request.timeout_s:g} s")
         if ended.unfinished and not reply.status:

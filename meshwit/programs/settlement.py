@@ -68,12 +68,13 @@ class Settlement:
     Attributes:
         policy: what has been learned about the job.
         has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
+        trusts_view_failures: a run that fails in a view is not repeated to check that.
     """
 
     def __init__(self, folder: CallerFolder, job: str, title: str = "", *, allows_repeats: bool = True) -> None:
         self.destination = Destination(folder.folder, folder.store, job, title)
         self.policy = RepeatPolicy(folder.may_send, allows_repeats=allows_repeats)
-        self.has_runs_in_place = False
+        self.has_runs_in_place = self.trusts_view_failures = False
         self._log = AttemptLog(job)
         self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
@@ -134,6 +135,7 @@ class Settlement:
             observations=reply.observations and TaskObservations(),
         )
         needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
+        needs_check &= not (self.trusts_view_failures and attempt.observations)
         outcome: AppliedAttempt | Discard
         if discard := (attempt.observations and check_findings(attempt)) or self._check_view(run, reply, attempt):
             outcome = discard

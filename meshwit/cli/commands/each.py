@@ -1,10 +1,8 @@
 """`meshwit each`: run a program once per input, on all devices."""
 
-import contextlib
-import errno
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -13,6 +11,7 @@ import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
+from meshwit.cli.program_commands import unify_exit_codes
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each import detaching
@@ -24,10 +23,8 @@ from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.each.saved_commands import CommandFolder
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing_consent import confirm_borrowing, show_plan
-from meshwit.client.task_errors import StreamEndedError
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
-from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.programs.halting import Halting
 from meshwit.programs.run_preparation import CommandOptions
@@ -37,7 +34,6 @@ app = CommandLine()
 
 _job_start = lazy_module("meshwit.client.each.job_start")
 _WITH_ASSIGNMENTS: Final = ("--grid", "--collect")
-_BROKEN_PIPE: Final = 141
 
 
 class EachCommand(DescribedCommand):
@@ -169,7 +165,7 @@ def each(
         queue = msgspec.structs.replace(queue, detach=False, at="", after="", on_end="")
     elif queue.every:
         queue = msgspec.structs.replace(queue, detach=True)
-    with _unify_exit_codes(), in_process_peer():
+    with unify_exit_codes(), in_process_peer():
         if (ungroup or linebuffer) and (queue.detach or queue.is_scheduled):
             hint = "watch a run with: meshwit items JOB --output N --follow"
             raise CommandError("-u and --linebuffer cannot be combined with --detach, --at or --after", hint)
@@ -285,21 +281,3 @@ def _begin(streams: RunStreams, queue: JobOptions, background: Path | None, *, a
         lazy_module("meshwit.client.each.delayed_start").await_start(queue, streams, announce)
     else:
         announce()
-
-
-@contextlib.contextmanager
-def _unify_exit_codes() -> Iterator[None]:
-    """Give all errors one exit code, since the small ones count failed runs."""
-    try:
-        yield
-    except (CommandError, PeerError) as error:
-        raise CommandError(error.message, error.hint, ExitCode.EACH_ERROR) from None
-    except (ValueError, StreamEndedError) as error:
-        raise CommandError(str(error), code=ExitCode.EACH_ERROR) from None
-    except OSError as error:
-        if error.errno in (errno.EPIPE, errno.ENOSPC):
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # the exit would try to flush it again
-        if error.errno == errno.EPIPE:
-            raise click.exceptions.Exit(_BROKEN_PIPE) from None
-        message = f"{error.filename}: {error.strerror}" if error.filename else str(error)
-        raise CommandError(message, code=ExitCode.EACH_ERROR) from None

@@ -43,7 +43,13 @@ def make_portable(record: Record) -> Record:
 
 
 def open_job_streams(
-    command: str, options: CommandOptions, placement: Placement, warn: Callable[[str], None], *, here: bool
+    command: str,
+    options: CommandOptions,
+    placement: Placement,
+    warn: Callable[[str], None],
+    *,
+    here: bool,
+    kind: str = "each",
 ) -> RunStreams:
     """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError."""
     FolderListing(Path.cwd())
@@ -54,5 +60,5 @@ def open_job_streams(
     if not (here or is_in_task()):
         peer = (_control_client.first_peer() if first_running() else None) or ensure_peer(warn)
     program = CommandNeeds(command, Path.cwd(), os.environ).program
-    name = one_line(display_path(os.fsencode(f"each {command}")), 60)
+    name = one_line(display_path(os.fsencode(f"{kind} {command}")), 60)
     return RunStreams(peer, name, placement._replace(program=program, local_paths=options.local_paths), warn)

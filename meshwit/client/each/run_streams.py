@@ -28,6 +28,7 @@ from meshwit.codec import Codec
 from meshwit.events import Borrowed, PeersLeftOut, Printed, StreamEvent
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.files.live_output import OutputChunk
+from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import group_reasons
 from meshwit.model.job_options import JobOptions
@@ -83,6 +84,7 @@ class Placement(NamedTuple):
         duplicates: a slow run may start again on a faster device.
         queue: the job's place in the queue; None runs it beside its owner's first job.
         local_paths: a device must have these.
+        is_attached: runs have a `RunAttachment`, and use only their owner's devices.
     """
 
     requires: str = ""
@@ -91,6 +93,7 @@ class Placement(NamedTuple):
     duplicates: bool = False
     queue: JobOptions | None = None
     local_paths: tuple[bytes, ...] = ()
+    is_attached: bool = False
 
 
 class RunStreams:
@@ -131,12 +134,15 @@ class RunStreams:
         ]
         self.is_alone = len(self._alive) <= 1
         is_private = not self.borrows and all(member.own or member.me or member.state == "left" for member in members)
+        is_private |= placement.is_attached
         self._is_private = is_private or placement.requires.strip() == "mine" or bool(placement.local_paths)
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
         self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
         self._calling = CallerContext(uuid.uuid4().hex, environment=current_environment().variables | home, name=name)
         offered = next((member.capabilities for member in members if member.me), {})
+        if peer and placement.is_attached and ATTACHED_PROGRAMS not in offered:
+            raise PeerError("the peer was started before meshwit was updated", "restart it: meshwit down; meshwit up")
         self.has_home = peer is None or self._may_run_here(offered)
         self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
         self.folder.view = None if is_in_task() else choose_terms(placement.requires, members, placement.program)
@@ -181,13 +187,13 @@ class RunStreams:
         """How many runs can work at the same time, as far as is known."""
         return max(stream.slots for stream in list(self._streams.values()))
 
-    def stream(self, *, at_home: bool = False, means: FileMeans | None = None) -> Stream:
+    def stream(self, *, at_home: bool = False, away: bool = False, means: FileMeans | None = None) -> Stream:
         """The stream for a run, by default for most. Raises PeerError, and ValueError for an invalid requirement."""
         if means is None:
             means = FileMeans.EITHER if self.may_be_copied else FileMeans.VIEW
         if self.peer is None or at_home or self.folder.view is None:
             means = FileMeans.COPY
-        others = " and ".join(f"not peer == {name!r}" for name in self._excluded)
+        others = " and ".join([f"not peer == {name!r}" for name in self._excluded] + ["not home"] * away)
         key = "home" if at_home and self.peer else others, means
         with self._lock:
             if key not in self._streams:
@@ -248,7 +254,7 @@ class RunStreams:
         return undecided_conditions(requirement, offered) is not None
 
     def _open(self, devices: str, placement: Placement, means: FileMeans = FileMeans.COPY) -> Stream:
-        requires, resources, program, duplicates, queue, local_paths = placement
+        requires, resources, program, duplicates, queue, local_paths, *_ = placement
         if self._pool is not None:
             return self._pool.open_stream(self._calling.environment)
         if self.peer is None:
@@ -265,7 +271,15 @@ class RunStreams:
             installed = other_way and f"{other_way} or ({require_view(terms.arch)})"
             view = CallerView(terms, os.fsencode(self.folder.folder), has_copies=has_copies)
             calling = msgspec.structs.replace(calling, view=view)
-        parts = requires, devices, installed, require_local_paths(local_paths), "mine" if self._is_private else ""
+        attached = ATTACHED_PROGRAMS if placement.is_attached else ""
+        parts = (
+            requires,
+            devices,
+            installed,
+            attached,
+            require_local_paths(local_paths),
+            "mine" if self._is_private else "",
+        )
         asked = job_messages.OpenStream(
             activity=ACTIVITY,
             requires=" and ".join(f"({part})" for part in parts if part),

@@ -17,6 +17,7 @@ import psutil
 
 from meshwit.files.live_output import STREAM_NAMES, OutputChunk, OutputCursor, ProgramFiles, read_chunk
 from meshwit.files.output_capture import STDERR_SUFFIX
+from meshwit.files.program_control import ProgramProgress, exchange_control
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, encode_frame
@@ -153,8 +154,16 @@ class WorkerProcess:
             program = msgspec.msgpack.decode(note, type=ProgramFiles) if note else None
             attempt = program.attempt if program else f"{self.pid}-{task[0]}-{task[1]}"
             chunk = read_chunk(self._open_outputs(program, stack), attempt, cursor, program)
+            if program and cursor:
+                chunk = msgspec.structs.replace(chunk, progress=self._pass_control(program, cursor))
             return chunk if (task, note) == (self.progress()[:2], self._read_note()) else None
         return None
+
+    def _pass_control(self, program: ProgramFiles, cursor: OutputCursor) -> ProgramProgress | None:
+        if cursor.control is None:
+            return None
+        folder = Path(os.fsdecode(program.folder))
+        return exchange_control(folder, cursor.control, is_for_attempt=cursor.attempt == program.attempt)
 
     def _read_note(self) -> bytes:
         return read_note(self.page.copy())

@@ -259,6 +259,7 @@ def _start_session(
     arguments: Sequence[bytes], variables: Mapping[bytes, bytes], streams: Sequence[int], *, is_traced: bool
 ) -> int:
     """Only signals and forks stop a traced process. Where tracing is forbidden, it simply runs."""
+    ignored = signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ
     if not is_traced:
         with contextlib.suppress(NotImplementedError):  # Pythons built for old C libraries, such as conda's, must fork
             return os.posix_spawn(
@@ -267,7 +268,7 @@ def _start_session(
                 variables,
                 file_actions=[(os.POSIX_SPAWN_DUP2, descriptor, place) for place, descriptor in enumerate(streams)],
                 setsid=True,
-                setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
+                setsigdef=ignored,
             )
     (go, ready), (started, starting) = os.pipe(), os.pipe()
     if not (pid := os.fork()):
@@ -275,7 +276,7 @@ def _start_session(
             os.setsid()
             for place, descriptor in enumerate(streams):
                 os.dup2(descriptor, place)
-            for number in (signal.SIGPIPE, signal.SIGXFSZ):
+            for number in ignored:
                 signal.signal(number, signal.SIG_DFL)
             os.close(starting)
             os.read(go, 1)

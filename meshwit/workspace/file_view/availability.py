@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -73,10 +74,11 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 
 def view_capabilities() -> dict[str, object]:
     """Those of this device. The first call takes some hundredths of a second."""
+    portable: dict[str, object] = {LOCAL_PATHS: True, ATTACHED_PROGRAMS: True}
     if SYSTEM.name != "linux":
-        return {LOCAL_PATHS: True}
+        return portable
     obstacle = _launching.find_obstacle() if is_wanted(os.environ) else TURNED_OFF
-    return {LOCAL_PATHS: True, FILE_VIEW: not obstacle} | ({OBSTACLE: obstacle} if obstacle else {})
+    return portable | {FILE_VIEW: not obstacle} | ({OBSTACLE: obstacle} if obstacle else {})
 
 
 def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:

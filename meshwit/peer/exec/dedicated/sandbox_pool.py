@@ -19,7 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, Final
 
-from meshwit.files.live_output import STREAM_NAMES, ProgramFiles
+from meshwit.files.live_output import STREAM_NAMES, OutputCursor, ProgramFiles
 from meshwit.files.output_capture import STDERR_SUFFIX
 from meshwit.model.sizes import rough_size
 from meshwit.peer.exec.batches import EncodedItems, OnResults, OnStarted, TaskBatch
@@ -152,6 +152,9 @@ class SandboxedProcess(WorkerProcess):
     def printed_part(self, start: int, size: int, stderr: bool) -> bytes:
         """As for any worker process."""
         return _read(self._outputs[stderr], start, size)
+
+    def _pass_control(self, program: ProgramFiles, cursor: OutputCursor) -> None:
+        """The sandbox names the folder, so the peer must not write there."""
 
     def _read_note(self) -> bytes:
         return read_note(_read(self._page_file, 0, PAGE_BYTES).ljust(PAGE_BYTES, b"\0"))

@@ -1,0 +1,199 @@
+"""A job whose runs each stand in for a local process. Each run is driven by the thread that waits for it."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from meshwit.client.each.run_streams import FileMeans, RunStreams
+from meshwit.client.launching.stream_relay import StreamRelay
+from meshwit.client.streams import Stream
+from meshwit.client.task_errors import StreamEndedError
+from meshwit.files.live_output import OutputChunk, OutputCursor
+from meshwit.model.item_labels import describe_input
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.protocol.items import RunningQuery
+from meshwit.peer.protocol.stream_needs import ItemLabel
+from meshwit.programs.messages import RunReply, RunRequest, unpack
+from meshwit.programs.run_preparation import CommandOptions, PreparedRun
+from meshwit.programs.settlement import SettledRun, Settlement
+from meshwit.workspace.commits.recovery import recovery_after_kill
+from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
+
+
+class LocalFallbackError(Exception):
+    """A command has had no effect, and its local process should run it. The message completes "it ..."."""
+
+
+class AttachedJob:
+    """Thread-safe. Raises PeerError and ValueError.
+
+    Args:
+        is_build: its runs are steps of a build. They use only file views, fall back to their local process, and leave
+            no files when they are interrupted, since make would take those for finished targets.
+
+    Attributes:
+        main: the stream under which the job is listed.
+        devices: the number of ended runs on each.
+    """
+
+    def __init__(self, streams: RunStreams, options: CommandOptions, *, is_build: bool = False) -> None:
+        self.devices: Counter[str] = Counter()
+        self._streams, self._options, self._is_build = streams, options, is_build
+        self._folder = folder = streams.folder
+        self.main = streams.stream(means=FileMeans.VIEW if is_build else None)
+        job = streams.job or folder.token
+        self._settlement = Settlement(folder, job, streams.name, allows_repeats=options.allows_repeats)
+        self._settlement.trusts_view_failures = True
+        self._policy = self._settlement.policy
+        self._policy.has_home = streams.has_home
+        self._policy.requires_view = bool(folder.view and folder.view.is_required)
+        self._lock, self._numbers = threading.Lock(), itertools.count(1)
+        self._unfinished: set[int] = set()
+        self._failed, self._has_started = 0, False
+        self._recovery: contextlib.ExitStack | None = None
+
+    def run(
+        self,
+        command: str,
+        relay: StreamRelay,
+        *,
+        title: str,
+        away: bool = False,
+        on_reply: Callable[[RunReply], object] = lambda _: None,
+    ) -> int:
+        """Run a shell command until an attempt counts, and apply its changes. Returns the status of `relay.finish`.
+
+        Args:
+            away: its first attempt is for another device.
+            on_reply: is called as soon as an attempt has ended.
+
+        Raises:
+            LocalFallbackError: only in a build.
+            PeerError, StreamEndedError: the peer is gone, the job was cancelled, or no device can run it.
+            OSError, ValueError: its files or streams cannot be used.
+        """
+        label = ItemLabel(1, next(self._numbers), describe_input(title))
+        outcome: RunCourse | SettledRun = FIRST_COURSE
+        while isinstance(outcome, RunCourse):
+            if relay.is_interrupted:
+                return relay.invocation.signal_status
+            prepared = self._prepare(command, relay, outcome)
+            stream = self._choose_stream(prepared, away=away)
+            with self._explaining_errors(relay, outcome):
+                packed = self._await_attempt(prepared, stream, label, relay)
+            if packed is None or (self._is_build and relay.is_interrupted):
+                return relay.invocation.signal_status
+            on_reply(reply := unpack(packed, RunReply))
+            try:
+                self._check_reply(reply, relay)
+                outcome = self._settle(prepared, packed, reply, label.number)
+                self._check_outcome(outcome, relay)
+            except LocalFallbackError as cause:
+                stream.report(uncounted=1, note=f"run {label.number} {cause}; it is repeated in place")
+                raise
+            if isinstance(outcome, RunCourse):
+                stream.report(uncounted=1, note=f"run {label.number} {outcome.cause}; it is repeated")
+        self._count(label, outcome.reply)
+        status = relay.finish(outcome.reply, self._streams.store)
+        for warning in outcome.warnings:
+            relay.invocation.warn(str(warning))
+        return status
+
+    def close(self) -> None:
+        """End the job, and kill what still runs."""
+        self._streams.end(cancel=bool(self._unfinished))
+        if self._unfinished and not self._is_build and self._has_started:
+            for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
+                with contextlib.suppress(OSError, ValueError):
+                    self._settlement.keep_leftovers(packed)
+        if self._recovery is not None:
+            self._recovery.close()
+
+    def _prepare(self, command: str, relay: StreamRelay, course: RunCourse) -> PreparedRun:
+        self._folder.refresh()  # local processes may have changed any file
+        may_be_copied = not self._is_build and course.place is RunPlace.ANYWHERE and self._streams.may_be_copied
+        prepared = self._folder.prepare(
+            command, (), self._options, relay.stdin.whole or b"", course=course, may_be_copied=may_be_copied
+        )
+        if not prepared.has_view:
+            self._fall_back(relay, "names a path of this device")
+        request = msgspec.structs.replace(unpack(prepared.packed, RunRequest), attachment=relay.attach())
+        return prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
+
+    def _choose_stream(self, prepared: PreparedRun, *, away: bool) -> Stream:
+        is_sent_home = prepared.course.place > RunPlace.ANYWHERE and self._policy.has_home
+        if is_sent_home or (prepared.is_pinned and not prepared.has_view):
+            return self._streams.stream(at_home=True)
+        means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
+        return self._streams.stream(away=away, means=means if prepared.has_view else FileMeans.COPY)
+
+    def _await_attempt(self, prepared: PreparedRun, stream: Stream, label: ItemLabel, relay: StreamRelay) -> Any:
+        """The packed reply; None if a signal has ended the wait."""
+        self._unfinished.add(label.number)
+        future = stream.submit_many([prepared.packed], labels=[label])[0]
+        if not relay.follow(future, partial(self._read_running, label.number)):
+            return None
+        if not self.main.has_ended:
+            self._unfinished.discard(label.number)
+        return future.result()
+
+    def _read_running(self, number: int, cursor: OutputCursor) -> OutputChunk | None:
+        self._has_started |= bool(cursor.attempt)
+        with contextlib.suppress(PeerError):
+            return self._streams.read_running(RunningQuery({number: cursor}, only=number)).get(number)
+        return None
+
+    @contextlib.contextmanager
+    def _explaining_errors(self, relay: StreamRelay, course: RunCourse) -> Iterator[None]:
+        try:
+            yield
+        except (PeerError, OSError):
+            raise
+        except (Exception, CancelledError) as error:
+            reason = str(error).partition("\n")[0] or "the job was cancelled"
+            if not self.main.has_ended:
+                self._fall_back(relay, f"could not start ({reason})")
+            raise StreamEndedError(f"it {course.cause}, but {reason}" if course.cause else reason) from None
+
+    def _settle(self, prepared: PreparedRun, packed: Any, reply: RunReply, number: int) -> SettledRun | RunCourse:
+        with self._lock:
+            if reply.changes and self._recovery is None:
+                self._recovery = contextlib.ExitStack()
+                self._recovery.enter_context(recovery_after_kill(self._folder.folder))
+            self._settlement.destination.begin_next_round()
+            outcome = self._settlement.settle(prepared, packed, str(number), item=number)
+            self._streams.exclude_devices(self._policy.left_out)
+            return outcome
+
+    def _check_reply(self, reply: RunReply, relay: StreamRelay) -> None:
+        if reply.left_processes:
+            self._fall_back(relay, "left processes running")
+        if reply.failure and self._policy.has_home and not (reply.observations and reply.observations.fault):
+            self._fall_back(relay, f"failed on {reply.device}")
+
+    def _check_outcome(self, outcome: SettledRun | RunCourse, relay: StreamRelay) -> None:
+        if isinstance(outcome, RunCourse) and self._policy.has_home:
+            self._fall_back(relay, outcome.cause)
+        elif isinstance(outcome, SettledRun) and not outcome.is_applied:
+            self._fall_back(relay, f"had no valid attempt ({outcome.reply.error})")
+
+    def _fall_back(self, relay: StreamRelay, cause: str) -> None:
+        if self._is_build and not relay.has_effects:
+            raise LocalFallbackError(cause)
+
+    def _count(self, label: ItemLabel, reply: RunReply) -> None:
+        with self._lock:
+            self.devices[reply.device] += 1
+            if reply.failure:
+                self._failed += 1
+                self.main.report_error(label, reply.failure)
+                self.main.report(failed=self._failed)

@@ -1,0 +1,88 @@
+"""Runs the command of `meshwit exec`, as a job of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import Sequence
+from typing import Final
+
+from meshwit.client.device.in_process_peer import in_process_peer
+from meshwit.client.each.commands import join_command, open_job_streams
+from meshwit.client.each.run_streams import Placement, RunStreams
+from meshwit.client.launching.attached_job import AttachedJob
+from meshwit.client.launching.command_input import CommandInput
+from meshwit.client.launching.invocation import Invocation
+from meshwit.client.launching.stream_relay import StreamRelay
+from meshwit.client.task_errors import StreamEndedError
+from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.process import shell_arguments
+from meshwit.programs.run_preparation import CommandOptions
+from meshwit.requirements.resources import NO_RESOURCES
+from meshwit.workspace.file_view.availability import RECALL_VARIABLE
+
+OF_LOCAL_PROCESS: Final = re.compile(r"/dev/tty\b|/(dev|proc/self)/fd/(?![012]\b)\d+")
+"""Its terminal and its further descriptors, such as those of `<(...)`."""
+NOT_FOUND: Final = 127
+
+
+def run_command(
+    words: Sequence[str],
+    invocation: Invocation,
+    options: CommandOptions,
+    placement: Placement,
+    *,
+    is_live: bool,
+    is_verbose: bool,
+) -> None:
+    """Run a command, and end the invocation with its status. Raises as `AttachedJob.run`."""
+    is_line = len(words) == 1 and not os.path.isfile(words[0])
+    command = join_command(words, (), quoted=not is_line, appends=False)
+    variables = dict(os.environ)
+    os.environ.setdefault(RECALL_VARIABLE, "off")  # moving a command for speed would repeat its output
+    is_restricted = bool(placement.requires or placement.resources != NO_RESOURCES or options.timeout_s)
+    status = None
+    if found := OF_LOCAL_PROCESS.search(command):
+        if is_restricted:
+            raise ValueError(f"{found[0]} exists only in this process: use a file or stdin instead")
+    else:
+        with in_process_peer():
+            warn = invocation.warn if is_verbose or os.isatty(2) else lambda _: None
+            streams = open_job_streams(command, options, placement, warn, here=False, kind="exec")
+            if streams.peer or is_restricted or options.cache:
+                status = _run_job(command, invocation, streams, options, is_live=is_live, is_verbose=is_verbose)
+    if status is None:
+        invocation.become(shell_arguments(command, variables.get("PATH")) if is_line else words, variables)
+    else:
+        invocation.exit(int(status))
+
+
+def _run_job(
+    command: str,
+    invocation: Invocation,
+    streams: RunStreams,
+    options: CommandOptions,
+    *,
+    is_live: bool,
+    is_verbose: bool,
+) -> int:
+    with (
+        streams.use_local_processes(),
+        contextlib.closing(AttachedJob(streams, options)) as job,
+        contextlib.closing(CommandInput(invocation.streams[0], invocation.pid)) as stdin,
+    ):
+        invocation.catch_signals()
+        job.main.report(total=1, note=f"runs in {os.getcwd()}")
+        try:
+            status = job.run(command, StreamRelay(invocation, stdin, is_live=is_live), title=command)
+        except StreamEndedError as error:
+            program = CommandNeeds(command, streams.folder.folder, os.environ).program
+            if not program or shutil.which(program) or program not in str(error):
+                raise
+            invocation.warn(f"{program}: command not found; {error}")
+            return NOT_FOUND
+        if is_verbose and job.devices:
+            invocation.warn(f"job {streams.job or streams.folder.token} ran on {', '.join(job.devices)}")
+        return status

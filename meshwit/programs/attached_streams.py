@@ -1,0 +1,146 @@
+"""The worker's side of a run whose caller supplies its stdin and signals while it runs; see `files.program_control`.
+
+The program writes to pipes, so a slow reader holds it back, and opening `/dev/stderr` truncates nothing.
+Each pipe has a thread, because Windows cannot poll them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import queue
+import threading
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import IO, Final
+
+import msgspec
+
+from meshwit.files.program_control import ProgramControl, ProgramProgress, locate_files, read_control
+from meshwit.programs.messages import RunAttachment
+from meshwit.system import SYSTEM
+from meshwit.system.standard_streams import PIPE_BYTES, count_unread, send_signal
+
+CONTROL_POLL_S: Final = 0.02
+DRAIN_S: Final = 3.0
+"""A daemon that has left the program's group may keep its pipes open."""
+
+
+class AttachedStreams:
+    """Stands between a program and its files, until `close`. Raises OSError.
+
+    Attributes:
+        streams: for the program.
+        pid: the program's, once it has started.
+        signal_count: how many of the caller's signals it has received.
+        stdin_used: the bytes that it has read.
+        error: why its output is incomplete.
+    """
+
+    def __init__(self, terms: RunAttachment, private: Path, files: Sequence[IO[bytes]], *, in_copy: bool) -> None:
+        self.pid = self.signal_count = self.stdin_used = 0
+        self.error: OSError | None = None
+        self._terms, self._in_copy = terms, in_copy
+        self._messages, self._progress = locate_files(private, terms.key)
+        self._changed, self._ended = threading.Condition(), threading.Event()
+        self._output_bytes, self._output_bytes_max = 0, terms.output_bytes_max
+        self._input: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+        self._outputs, self._unread = files[1:], list[IO[bytes]]()
+        self._received = self._written = 0
+        self._threads: list[threading.Thread] = []
+        self._messages.write_bytes(b"")
+        self._publish(0)
+        stdin = self._open_input() if terms.streams_input else files[0]
+        stderr = self._open_output(files[2])
+        self.streams = [stdin, stderr if terms.merges_output else self._open_output(files[1]), stderr]
+        self._follower = self._start(self._follow)
+
+    def close(self) -> None:
+        """Call it when the program has ended."""
+        with self._changed:
+            self._ended.set()
+            self._changed.notify_all()
+        self._follower.join()
+        self._input.put(b"")
+        self.stdin_used = self._count_used()
+        for stream in self.streams:
+            stream.close()
+        for thread in self._threads:
+            thread.join(DRAIN_S)
+        for file in (self._messages, self._progress):
+            with contextlib.suppress(OSError):
+                file.unlink()
+
+    def _start(self, work: Callable[..., None], *arguments: object) -> threading.Thread:
+        self._threads.append(threading.Thread(target=work, args=arguments, name="meshwit-attached", daemon=True))
+        self._threads[-1].start()
+        return self._threads[-1]
+
+    def _open_input(self) -> IO[bytes]:
+        source, target = os.pipe()
+        self._start(self._feed, target)
+        return open(source, "rb", buffering=0)
+
+    def _open_output(self, file: IO[bytes]) -> IO[bytes]:
+        source, target = os.pipe()
+        self._start(self._drain, source, file)
+        return open(target, "wb", buffering=0)
+
+    def _feed(self, target: int) -> None:
+        with contextlib.suppress(OSError), open(target, "wb", buffering=0) as pipe:
+            while data := memoryview(self._input.get()):
+                while data:
+                    size = pipe.write(data[:4096])  # a larger write can block halfway, and would not be counted
+                    self._written, data = self._written + size, data[size:]
+
+    def _drain(self, source: int, file: IO[bytes]) -> None:
+        with contextlib.suppress(ValueError), open(source, "rb", buffering=0) as pipe:
+            try:
+                while (data := pipe.read(PIPE_BYTES)) and file not in self._unread:
+                    with self._changed:
+                        self._changed.wait_for(self._may_print)
+                        self._output_bytes += len(data)
+                    while data:
+                        data = data[file.write(data) :]
+            except OSError as error:
+                self.error = error
+
+    def _may_print(self) -> bool:
+        return self._ended.is_set() or self._output_bytes_max is None or self._output_bytes < self._output_bytes_max
+
+    def _follow(self) -> None:
+        with self._messages.open("rb", buffering=0) as messages:
+            while not self._ended.wait(CONTROL_POLL_S):
+                while self.pid and (control := read_control(messages)):
+                    self._apply(control)
+                if self._terms.streams_input and (used := self._count_used()) > self.stdin_used:
+                    with contextlib.suppress(OSError):  # Windows cannot replace it while the peer reads it
+                        self._publish(used)
+
+    def _apply(self, control: ProgramControl) -> None:
+        if control.offset <= self._received:
+            if new := control.stdin[self._received - control.offset :]:
+                self._received += len(new)
+                self._input.put(new)
+            if control.is_last:
+                self._input.put(b"")
+        for name in control.signals[self.signal_count :]:
+            self.signal_count += 1
+            if not send_signal(self.pid, name):
+                SYSTEM.end_group(self.pid, force=True)
+        with self._changed:
+            self._unread = [file for place, file in enumerate(self._outputs) if place in control.closed]
+            self._output_bytes_max = control.output_bytes_max
+            self._changed.notify_all()
+
+    def _count_used(self) -> int:
+        stdin = self.streams[0]
+        if not self._terms.streams_input:
+            return stdin.tell() if stdin.seekable() else 0
+        return max(self.stdin_used, self._written - count_unread(stdin.fileno()))
+
+    def _publish(self, used: int) -> None:
+        spare = self._progress.with_suffix(".new")
+        spare.write_bytes(msgspec.msgpack.encode(ProgramProgress(used, self._in_copy)))
+        spare.replace(self._progress)
+        self.stdin_used = used
