@@ -25,7 +25,7 @@ def format_duration(seconds: float) -> str:
 
 
 def parse_duration(text: str, option: str, *, days_max: float = 40) -> float:
-    """The seconds of `90`, `1.5m`, `10 min`, `1h30m` or `2 weeks`; 0 if empty. Raises ValueError, which names the option."""
+    """The seconds of `90`, `1.5m`, `1h30m` or `2 weeks`; 0 if empty. Raises ValueError, which names the option."""
     seconds = _count_seconds(text.lower()) if len(text) <= 100 else math.nan
     if not 0 <= seconds <= days_max * _UNIT_S["d"]:
         limit = f" of up to {days_max} days" if math.isfinite(days_max) else ""

@@ -364,7 +364,7 @@ def test_durations(text, seconds):
     assert read_duration(text, "--keep") == seconds
 
 
-@pytest.mark.parametrize("text", ["", "7", "-1h", "d", "1e3s", "nan d", "7 days", "400d"])
+@pytest.mark.parametrize("text", ["", "7", "-1h", "d", "1e3s", "nan d", "7 months", "400d"])
 def test_invalid_durations(text):
     with pytest.raises(CommandError, match="--keep"):
         read_duration(text, "--keep")

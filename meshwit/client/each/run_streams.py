@@ -121,6 +121,7 @@ class RunStreams:
             raise PeerError(*NEEDS_PEER)
         self.store = BlobStore(user_folder())
         self.name, self.warn, self._placement = name, warn, placement
+        self.title = (placement.queue.title if placement.queue else "") or name
         self._lock = threading.Lock()
         self._streams: dict[tuple[str, FileMeans], Stream] = {}
         self._pool: run_pool.RunPool | None = None

@@ -140,7 +140,7 @@ class Runner:
         self._plan, self._streams, self._halting = plan, streams, halting
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
         job = streams.job or self._folder.token
-        self._settlement = Settlement(self._folder, job, streams.name, allows_repeats=plan.options.allows_repeats)
+        self._settlement = Settlement(self._folder, job, streams.title, allows_repeats=plan.options.allows_repeats)
         self._policy = self._settlement.policy
         self._policy.has_home = streams.has_home
         self._policy.requires_view = bool(self._folder.view and self._folder.view.is_required)

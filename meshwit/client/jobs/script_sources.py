@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -38,9 +39,9 @@ def read_source(name: str) -> ScriptSource:
         data = path.read_bytes()
     except FileNotFoundError:
         raise CommandError(f"there is no file {name}", _suggest_files(path)) from None
-    except IsADirectoryError:
-        raise CommandError(f"{name} is a folder, a script is needed", _suggest_scripts(path)) from None
     except OSError as reason:
+        if os.path.isdir(path):  # Windows reports a lack of permission
+            raise CommandError(f"{name} is a folder, a script is needed", _suggest_scripts(path)) from None
         raise CommandError(f"cannot read {name}: {reason.strerror}") from None
     return ScriptSource(decode_source(data, name), name, path)
 
