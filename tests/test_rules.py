@@ -116,6 +116,7 @@ CORE_MODULES = (
     "meshwit/workspace/commits/validation.py",
     "meshwit/workspace/commits/rerun_placement.py",
     "meshwit/workspace/observations.py",
+    *(f"meshwit/programs/run_cache/{name}.py" for name in ("listed_names", "program_traits", "run_settings")),
     "meshwit/peer/exec/pool_core.py",
     "meshwit/peer/exec/pool_crashes.py",
     "meshwit/peer/exec/pool_dispatch.py",

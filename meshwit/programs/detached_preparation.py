@@ -27,6 +27,7 @@ class AwayFolder(CallerFolder):
     def __init__(self, stand_in: StandIn, store: BlobSource, environment: Mapping[str, str]) -> None:
         super().__init__(stand_in.folder, store, environment, Audience.OWNER)
         self._stand_in, self._unsent = stand_in, stand_in.unsent
+        self.has_cache = False
 
     @cached_property
     def traits(self) -> CallerTraits:

@@ -33,6 +33,7 @@ from meshwit.workspace.entries import ContentPacker, open_content
 from meshwit.workspace.file_view.availability import TURNED_OFF, NoViewError, is_wanted
 from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
 
+_sharing = lazy_module("meshwit.programs.run_cache.sharing")
 _view_runs = lazy_module("meshwit.programs.view_runs")  # it exists only on Linux
 
 NESTING_VARIABLE: Final = "MESHWIT_RUN_NESTING"
@@ -51,6 +52,8 @@ def execute(packed: Any, host: RunHost, *, log: bool = True) -> tuple[RunReply, 
     )
     if request.reply:
         reply = unpack([request.reply], RunOutcome).reply
+    elif request.cache_query:
+        reply = _sharing.answer_query(request.cache_query, host)
     elif request.wants_leftovers:
         reply = RunReply(changes=collect_leftovers(host.scratch, request.job, ContentPacker(host.store)))
     else:

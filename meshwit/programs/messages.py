@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -15,6 +15,7 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.files.program_control import ControlKey
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
+from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.observations import TaskObservations
 
 T = TypeVar("T")
@@ -36,6 +37,14 @@ class RunAttachment(msgspec.Struct, frozen=True, omit_defaults=True):
     streams_input: bool = False
     merges_output: bool = False
     output_bytes_max: int | None = None
+
+
+class CacheQuery(msgspec.Struct, frozen=True):
+    """Asks a device's run cache for these `blobs`, or else for the entries of one folder that are not `known`."""
+
+    scope: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")]
+    known: frozenset[str] = frozenset()
+    blobs: list[StoredContent] = []
 
 
 class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -70,7 +79,9 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         caller_variables: those that this device may know, unless the job's stream carries them.
         is_away: no device is the caller's, not even that of the job's leader.
         trace: on the caller's device, the file in which its view lists the paths that it uses.
-        reply: the encoded `RunOutcome` of a run that has ended under an earlier leader. Nothing runs then.
+        reply: the encoded `RunOutcome` of a run that is cached, or has ended under an earlier leader. Nothing runs.
+        traces_inputs: a view returns `RunReply.inputs`, for the run cache.
+        cache_query: run nothing, and answer this.
     """
 
     command: bytes
@@ -107,6 +118,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     attachment: RunAttachment | None = None
     trace: bytes = b""
     reply: bytes = b""
+    traces_inputs: bool = False
+    cache_query: CacheQuery | None = None
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -146,6 +159,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     stdin_used: int = 0
     why_no_view: str = ""
     was_group_killed: bool = False
+    inputs: InputTrace | None = None
 
     @property
     def status(self) -> int:

@@ -38,6 +38,7 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
     halt: str
     view: ViewTerms | None
     is_unrestricted: bool
+    cache: bool = False
 
     @cached_property
     def template(self) -> Template:
@@ -49,7 +50,9 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
     def options(self) -> CommandOptions:
         """Those of every run."""
         include = list(map(os.fsdecode, self.include))
-        return CommandOptions(include, self.variables, timeout_s=self.timeout_s, local_paths=self.local_paths)
+        return CommandOptions(
+            include, self.variables, timeout_s=self.timeout_s, local_paths=self.local_paths, cache=self.cache
+        )
 
 
 def pack_input(number: int, values: Sequence[str]) -> list[Any]:

@@ -70,6 +70,8 @@ class PreparedRun(NamedTuple):
         patterns: those of its command.
         why_in_place: completes "it ...", if that was not asked for.
         append_only, overwritten: see `Attempt`.
+        wants_cache: see `CommandOptions.cache`.
+        restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
     """
 
     packed: Packed
@@ -84,6 +86,9 @@ class PreparedRun(NamedTuple):
     overwritten: frozenset[bytes]
     has_view: bool = False
     patterns: Sequence[bytes] = ()
+    wants_cache: bool = False
+    restored: Packed | None = None
+    miss: str = ""
 
     @property
     def is_private(self) -> bool:
@@ -100,6 +105,7 @@ class CallerFolder:
 
     Attributes:
         token: identifies the job in requests.
+        has_cache: False if it is not the caller's own folder, with which the run cache must be compared.
         secret: see `HOME_VARIABLE`.
         view: the terms on which runs may use a file view; None if they use copies.
         is_unrestricted: the job asks for no special device, so runs must not depend on the programs or folders in which
@@ -116,6 +122,7 @@ class CallerFolder:
         self.folder, self.store, self.audience = folder, store, audience
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
         self.view: ViewTerms | None = None
+        self.has_cache = True
         self.search_path = environment.get("PATH")
         self._environment, self.is_unrestricted = environment, False
         self._variables = SentVariables(environment)
@@ -215,6 +222,7 @@ class CallerFolder:
             alone=is_alone,
             view=self.view if has_view else None,
             local_paths=options.local_paths,
+            traces_inputs=options.cache and self.has_cache and has_view and not options.local_paths,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -231,6 +239,7 @@ class CallerFolder:
             overwritten=frozenset(os.fsencode(path) for path in needs.rewritten if path not in needs.operands),
             has_view=has_view,
             patterns=list(map(os.fsencode, needs.patterns)),
+            wants_cache=options.cache and self.has_cache,
         )
 
     def request_leftovers(self) -> Packed:

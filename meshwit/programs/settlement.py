@@ -6,18 +6,19 @@ import contextlib
 import os
 import re
 import stat
-from collections import ChainMap
-from collections.abc import Callable, Hashable, Sequence
+from collections import ChainMap, Counter
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
-from meshwit.workspace.attempt_log import AttemptLog
+from meshwit.workspace.attempt_log import AttemptLog, CacheUse
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.rerun_placement import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.commits.validation import (
@@ -38,6 +39,13 @@ from meshwit.workspace.entries import (
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
+
+if TYPE_CHECKING:
+    from meshwit.programs.run_cache import job_cache
+    from meshwit.programs.run_cache.cached_runs import CachedRun
+    from meshwit.programs.run_cache.sharing import OwnDevices
+else:
+    job_cache = lazy_module("meshwit.programs.run_cache.job_cache")
 
 NOT_APPLIED: Final = "its changes were not applied"
 _LINE_BYTES: Final = 4096
@@ -66,6 +74,7 @@ class Settlement:
     """Ends the attempts of one job, one at a time.
 
     Attributes:
+        uncached: the successful runs that the cache could not store, by the cause.
         policy: what has been learned about the job.
         has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
         trusts_view_failures: a run that fails in a view is not repeated to check that.
@@ -79,6 +88,20 @@ class Settlement:
         self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
+        self.uncached: Counter[str] = Counter()
+        self._cache: job_cache.JobCache | None = None
+
+    def look_up(self, run: PreparedRun, variables: Mapping[str, str], devices: OwnDevices | None = None) -> PreparedRun:
+        """Add what the run cache has for a run that wants it. Any thread may call it.
+
+        Args:
+            variables: those that all runs of the job get.
+            devices: they are asked for results that this one lacks.
+        """
+        if not (run.wants_cache and run.has_view):
+            return run
+        self._cache = self._cache or job_cache.JobCache(self._folder, variables, devices)
+        return self._cache.look_up(run) if run.course.may_restore else run
 
     def settle(
         self,
@@ -133,10 +156,12 @@ class Settlement:
             changes={path: PathEntry(change.kind) for path, change in reply.changes.items()},
             findings=CopyFindings(),
             observations=reply.observations and TaskObservations(),
+            inputs=None,
         )
         needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
         needs_check &= not (self.trusts_view_failures and attempt.observations)
         outcome: AppliedAttempt | Discard
+        entry = self._describe_for_cache(run, reply, attempt)
         if discard := (attempt.observations and check_findings(attempt)) or self._check_view(run, reply, attempt):
             outcome = discard
         elif failure is not None and needs_check and policy.must_check(failure):
@@ -155,14 +180,18 @@ class Settlement:
                 outcome = self.destination.apply(attempt, label, record(summary))
             except FileNotFoundError as reason:  # another device may name a blob that it never sent
                 outcome = Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
-        self._log.add(item, reply.device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
         if isinstance(outcome, Discard):
+            self._log.add(item, reply.device, attempt, outcome.detail, CacheUse(is_hit=bool(run.restored)))
+            if run.restored:  # nothing has run, so this is no repeat
+                return run.course._replace(may_restore=False, cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
                 return f"{NOT_APPLIED}: it {outcome.detail}{_REMEDIES.get(outcome.reason, '')}"
             if outcome.reason is DiscardReason.CONFLICT:
                 self._folder.refresh()
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
+        use = CacheUse(is_hit=bool(run.restored), miss=run.miss, obstacle=self._store(entry, reply))
+        self._log.add(item, reply.device, attempt, cache=use)
         if (run.in_place and not attempt.observations) or reply.why_in_place:
             self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone
             self.destination.note_work_in_place()
@@ -170,6 +199,20 @@ class Settlement:
         if run.course.place >= RunPlace.ALONE:
             self._folder.refresh()
         return SettledRun(summary, self._list_warnings(reply, attempt, outcome), frozenset(outcome.written))
+
+    def _describe_for_cache(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> CachedRun | str:
+        if not run.wants_cache or run.restored:
+            return ""
+        if attempt.observations is None or not attempt.is_trusted:
+            return "had no file view"
+        return self._cache.describe(run, reply) if self._cache else "has variables that its job's leader does not know"
+
+    def _store(self, entry: CachedRun | str, reply: RunReply) -> str:
+        """Returns why a run that counts is not cached."""
+        obstacle = entry if isinstance(entry, str) else job_cache.store_run(entry)
+        if obstacle and not reply.failure:
+            self.uncached[obstacle] += 1
+        return obstacle
 
     def _check_view(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
         """Find the results that are due to a view, although it has reported no fault."""

@@ -92,7 +92,7 @@ class _KeptView:
                 self._used_at = time.monotonic()
 
     def _open_job(self, program: RunningProgram, home: Path | None, link: PeerLink | None) -> _Job:
-        key = program.request.job, program.request.local_paths, home
+        key = program.request.job, program.request.local_paths, program.request.traces_inputs, home
         if self._job is None or self._job.key != key:
             if home is not None:
                 folder, shell = os.path.realpath(os.fsencode(home)), find_shell(program.variables.get("PATH"))
@@ -104,7 +104,7 @@ class _KeptView:
                 caller = described
             paths = list_device_paths(caller.user, is_home=home is not None).including(program.request.local_paths)
             shape = ViewShape(caller.device, caller.user, caller.group, paths, find_exempt(caller.folder))
-            self._job = _Job(key, caller, shape)
+            self._job = _Job(key, caller, shape._replace(traces_inputs=program.request.traces_inputs))
         return self._job
 
     def _mount(self, job: _Job, link: PeerLink | None, scratch: Path, *, trace: bytes) -> MountedView:
@@ -155,6 +155,7 @@ class _KeptView:
             except OSError as reason:
                 view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
             view.on_fault = lambda: None
+            inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
@@ -165,7 +166,7 @@ class _KeptView:
         ):
             self._discard()
         return msgspec.structs.replace(
-            reply, changes=changes, observations=observed, signal=0 if faulted.is_set() else reply.signal
+            reply, changes=changes, observations=observed, inputs=inputs, signal=0 if faulted.is_set() else reply.signal
         )
 
     def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView) -> ViewFault | None:

@@ -22,8 +22,26 @@ from meshwit.workspace.paths import display_path, is_bytecode
 PATHS_MAX: Final = 100
 """Of each kind and attempt. Those in the job's folder come first."""
 BYTES_MAX: Final = 20 * 10**6
-"""Of one job. Beyond it, only discarded attempts are added."""
+"""Of one job. Beyond it, only discarded attempts and the causes of cache misses are added."""
 _CHANGES: Final = {EntryKind.ABSENT: "deleted", EntryKind.APPENDED: "appended to"}
+
+
+class CacheUse(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the run cache did for an attempt. `obstacle` says why it was not stored, and completes "it ..."."""
+
+    is_hit: bool = False
+    miss: str = ""
+    obstacle: str = ""
+
+    def describe(self) -> Iterator[str]:
+        """Phrases that follow the name of a run."""
+        if self.miss:
+            yield f"missed the cache: {self.miss}"
+        if self.obstacle:
+            yield f"was not cached, because it {self.obstacle}"
+
+
+_NO_CACHE: Final = CacheUse()
 
 
 class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -39,11 +57,14 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     has_view: bool
     repeated_because: str = ""
     paths: dict[str, tuple[int, list[str]]] = {}
+    cache: CacheUse = _NO_CACHE
 
     def describe(self) -> Iterator[str]:
         """Lines for people."""
         outcome = f"discarded, because it {self.repeated_because}" if self.repeated_because else "counted"
-        yield f"attempt on {self.device or 'another device'}, {'in' if self.has_view else 'without'} a view: {outcome}"
+        place = f"attempt on {self.device or 'another device'}, {'in' if self.has_view else 'without'} a view"
+        yield f"{'restored from the cache' if self.cache.is_hit else place}: {outcome}"
+        yield from (f"  {phrase}" for phrase in self.cache.describe())
         for use, (count, paths) in self.paths.items():
             yield from (f"  {use} {path}" for path in paths)
             if count > len(paths):
@@ -60,12 +81,16 @@ class AttemptLog:
     def __init__(self, job: str) -> None:
         self._file, self._size = _log_folder() / re.sub(r"[^A-Za-z0-9-]", "_", job), 0
 
-    def add(self, item: int, device: str, attempt: Attempt, repeated_because: str = "") -> None:
+    def add(
+        self, item: int, device: str, attempt: Attempt, repeated_because: str = "", cache: CacheUse = _NO_CACHE
+    ) -> None:
         """Note how an attempt has ended."""
-        if self._size > BYTES_MAX and not repeated_because:
+        is_brief = self._size > BYTES_MAX and not repeated_because
+        if is_brief and not (cache.miss or cache.obstacle):
             return
-        paths = {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
-        data = msgspec.msgpack.encode(LoggedAttempt(item, device, bool(attempt.observations), repeated_because, paths))
+        paths = {} if is_brief else {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
+        logged = LoggedAttempt(item, device, bool(attempt.observations), repeated_because, paths=paths, cache=cache)
+        data = msgspec.msgpack.encode(logged)
         with contextlib.suppress(OSError):
             if not self._size:
                 _log_folder().mkdir(0o700, parents=True, exist_ok=True)
@@ -111,7 +136,7 @@ def find_logged_job(start: str) -> str:
 
 
 def explain_attempts(job: str, item: int | None) -> list[str]:
-    """The attempts of an item; without one, why items were repeated."""
+    """The attempts of an item; without one, why items were repeated or missed the cache."""
     lines: list[str] = []
     with contextlib.suppress(OSError, msgspec.MsgspecError), (_log_folder() / job).open("rb") as file:
         while size := int.from_bytes(file.read(4), "little"):
@@ -120,4 +145,6 @@ def explain_attempts(job: str, item: int | None) -> list[str]:
                 lines += attempt.describe()
             elif item is None and attempt.repeated_because:
                 lines.append(f"item {attempt.item} was repeated, because it {attempt.repeated_because}")
+            elif item is None:
+                lines += (f"item {attempt.item} {phrase}" for phrase in attempt.cache.describe())
     return lines

@@ -69,7 +69,7 @@ class EachCommand(DescribedCommand):
         "Splitting stdin": "--pipe --block",
         "Building the command": "-N -n -X -m -I --quote",
         "Output": "--keep-order --tag --tagstring --linebuffer --ungroup -v --results --collect --out --json",
-        "Files and environment": "--with --local --env --in-place --plan",
+        "Files and environment": "--with --local --env --in-place --cache --plan",
         "Failures": "--halt --joblog --resume --resume-failed --no-repeat --duplicates",
     },
 )
@@ -139,6 +139,7 @@ def each(
         list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
     ] = None,
     in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
+    cache: Annotated[bool, Option("--cache", help="Restore a run's result if nothing it read has changed.")] = False,
     no_repeat: Annotated[
         bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with side effects.")
     ] = False,
@@ -187,6 +188,7 @@ def each(
             parse_timeout(queue),
             allows_repeats=not no_repeat,
             local_paths=resolve_local_paths(local or ()),
+            cache=cache,
         )
         needs = parse_needs(queue) or StreamNeeds()
         sources = InputOptions(

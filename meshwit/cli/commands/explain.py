@@ -31,7 +31,8 @@ def explain(
 ) -> None:
     """Explain why a job is waiting, or why a Grid item ran where it did: the eligible peers and the choice made.
 
-    On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated.
+    On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated
+    or missed the cache.
     """
     with report_errors(as_json):
         try:

@@ -67,6 +67,7 @@ def detach_runs(
         halt=halt,
         view=streams.folder.view,
         is_unrestricted=streams.folder.is_unrestricted,
+        cache=plan.options.cache,
     )
     details = EachDetails(
         plan=command,

@@ -31,6 +31,7 @@ class JobNotices:
         self._viewing: set[str] = set()
         self._copying: dict[str, str] = {}
         self._in_place, self._why_in_place = 0, ""
+        self._misses = 0
 
     def announce_withheld(self) -> None:
         """Say what other devices will not see."""
@@ -76,6 +77,9 @@ class JobNotices:
 
     def count_run(self, number: int, prepared: PreparedRun, reply: RunReply) -> None:
         """Note where a run has ended."""
+        if prepared.restored:
+            return
+        self._misses += bool(prepared.miss)
         if reply.why_in_place:
             message = f"runs on this device work in place, one at a time: run {number} {reply.why_in_place}"
             self._announce("copy", message + _SIDE_BY_SIDE)
@@ -92,7 +96,13 @@ class JobNotices:
         lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
         for reason, count in self._settlement.policy.counts.most_common():
             lines.append(f"{count_text(count, 'attempt')} {reason.value}, and had to be repeated")
-        if self._settlement.policy.counts:
+        if self._misses:
+            lines.append(f"{count_text(self._misses, 'run')} missed the cache")
+        if uncached := self._settlement.uncached:
+            lines.append(
+                f"{count_text(uncached.total(), 'run')} could not be cached: one {uncached.most_common(1)[0][0]}"
+            )
+        if self._settlement.policy.counts or self._misses:
             lines.append(f"for the runs and their reasons: meshwit explain {destination.job}")
         if self._has_others and self._viewing:
             lines.append(f"used a file view: {list_some(sorted(self._viewing))}")

@@ -89,6 +89,7 @@ def _describe(job: CommandJob, streams: RunStreams, rules: RunRules, jobs: int, 
         halt=rules.halt,
         view=streams.folder.view,
         is_unrestricted=streams.folder.is_unrestricted,
+        cache=options.cache,
     )
     return EachDetails(
         plan=plan,

@@ -44,6 +44,7 @@ def each(
     timeout: float | str | None = None,
     halt: str = "never",
     in_place: bool = False,
+    cache: bool = False,
     repeat: bool = True,
     duplicates: bool = False,
     requires: str = "",
@@ -107,6 +108,7 @@ def each(
         timeout_s=timeout,
         allows_repeats=repeat,
         local_paths=resolve_local_paths(local),
+        cache=cache,
     )
     runs = itertools.starmap(RunInput, enumerate(map(make_portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)

@@ -43,7 +43,7 @@ from meshwit.reporting.borrowed_work import BorrowedWork
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.requirements.installed_programs import expand_program_names, installed_requirement, undecided_conditions
 from meshwit.requirements.resources import Resources
-from meshwit.workspace.file_view.availability import OBSTACLE, CallerView, require_local_paths, require_view
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, CallerView, require_local_paths, require_view
 from meshwit.workspace.folder_listing import Audience
 
 if TYPE_CHECKING:
@@ -166,6 +166,11 @@ class RunStreams:
         return self.borrows or self._has_clusters or bool(self.copying.keys() - self._excluded)
 
     @property
+    def variables(self) -> Mapping[str, str]:
+        """Those that the runs get."""
+        return self._calling.environment
+
+    @property
     def job(self) -> str:
         """The id under which the job is listed, once it has a stream; empty without a peer."""
         return self._calling.continues or next(iter(self._streams.values())).id
@@ -227,9 +232,23 @@ class RunStreams:
 
     def ask_each_device(self, request: Packed) -> Iterator[Any]:
         """After `end`: the replies of the owner's devices that answer a request in time."""
-        with contextlib.suppress(PeerError), contextlib.ExitStack() as stack:
-            futures, deadline = [], time.monotonic() + LEFTOVERS_S
-            for devices in [f"peer == {name!r}" for name in self._name_members(only_own=True)] if self.peer else [""]:
+        with contextlib.suppress(PeerError):
+            targets = [f"peer == {name!r}" for name in self._name_members(only_own=True)] if self.peer else [""]
+            yield from self._ask(request, LEFTOVERS_S, targets)
+
+    def ask_own_devices(self, request: Packed, timeout_s: float, names: Sequence[str] = ()) -> Iterator[Any]:
+        """See `OwnDevices`. Only a device with a file view has a run cache."""
+        with contextlib.suppress(PeerError):
+            members = self.peer.peers() if self.peer and not self.is_alone else []
+            others = (member for member in members if member.own and not member.me and member.state == "alive")
+            asked = names or [member.name for member in others if FILE_VIEW in member.capabilities]
+            targets = [f"mine and peer == {name!r}" for name in asked if "\\" not in repr(name)]
+            yield from self._ask(request, timeout_s, targets)
+
+    def _ask(self, request: Packed, timeout_s: float, targets: Sequence[str]) -> Iterator[Any]:
+        with contextlib.ExitStack() as stack:
+            futures, deadline = [], time.monotonic() + timeout_s
+            for devices in targets:
                 stack.callback((stream := self._open(devices, Placement())).cancel)
                 stream.report(uncounted=1)
                 futures.append(stream.submit(request))

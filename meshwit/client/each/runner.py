@@ -248,6 +248,11 @@ class Runner:
             prepared = self._folder.prepare(
                 one.command, run.values, plan.options, run.stdin, course=one.course, may_be_copied=may_be_copied
             )
+            prepared = self._settlement.look_up(prepared, self._streams.variables, self._streams)
+            if prepared.restored:
+                (future := Future()).set_result(prepared.restored)
+                self._events.put((one._replace(prepared=prepared, stream=None), future))
+                return
             self.notices.announce_in_place(run.number, prepared)
             self.on_start(one.ended(RunReply()))
             with self._room:
@@ -344,6 +349,8 @@ class Runner:
         if reply.device and one.prepared:
             self.devices[reply.device] += 1
             self.notices.count_run(one.run.number, one.prepared, reply)
+            if one.prepared.restored:
+                self._main.report(uncounted=-1)
         for problem in filter(None, (reply.failure, *settled.warnings)):
             self._main.report(note=f"run {one.run.number}: {problem}")
         with self._room:

@@ -22,6 +22,7 @@ from meshwit.files.kept_folders import DETACHED_OUTPUT, SAVED_COMMANDS
 from meshwit.peer.cache.job_leases import find_busy_since
 from meshwit.peer.cache.known_profiles import find_profiles
 from meshwit.peer.cache.upload_store import list_uploads
+from meshwit.programs.run_cache import run_store
 from meshwit.system import SYSTEM
 from meshwit.system.home import JOBS_FILE, PROMISED_FOLDER
 from meshwit.workspace import attempt_log
@@ -63,6 +64,7 @@ def list_stores(blobs: BlobStore, home: Path | None = None) -> list[CacheStore]:
         CacheStore("output", "output of each --detach", partial(DETACHED_OUTPUT.list_entries, cache)),
         CacheStore("commands", "unfinished commands, for resume", partial(SAVED_COMMANDS.list_entries, profiles)),
         CacheStore("attempts", "file accesses of runs, for explain", attempt_log.list_entries),
+        CacheStore(run_store.NAME, "results of runs, for --cache", run_store.list_entries),
     ]
 
 

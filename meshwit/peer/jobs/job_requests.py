@@ -357,6 +357,7 @@ class JobRequests:
     def set_environment(self, job: str, environment: CallerEnvironment) -> None:
         """See `JobsApi.set_environment`."""
         self.engine.services.worker_service.admission.set_environment(job, environment)
+        self.engine.services.leader_service.set_variables(job, None)  # steps that are open keep the earlier ones
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """Resume a leaderless job. Raises PeerError."""

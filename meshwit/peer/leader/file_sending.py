@@ -50,10 +50,12 @@ class TaskFolder:
     Attributes:
         access_log: entries for the files that `write` has written.
         is_stand_in: the job's submitter is away, and has sent the folder ahead.
+        variables: see `StepRuns`.
     """
 
     def __init__(self, registry: Registry, blobs: BlobSource) -> None:
         self.access_log: list[str] = []
+        self.variables: dict[str, str] | None = None
         self._registry, self._blobs = registry, blobs
         self._stored: dict[tuple[int, str], Blob] = {}
         self._runs: dict[int, tuple[StepRun, step_runs.StepRuns]] = {}
@@ -153,7 +155,7 @@ class TaskFolder:
         if step.number not in self._runs:
             self._add_runs(step, step_runs.StepRuns(self._writing, partial(_list_arguments, step)))
         _, runs = self._runs[step.number]
-        runs.has_home = step.judge in step.workers
+        runs.has_home, runs.variables = step.judge in step.workers, self.variables
         return runs
 
     def _add_runs(self, step: StepRun, runs: step_runs.StepRuns) -> None:

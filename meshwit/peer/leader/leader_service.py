@@ -66,6 +66,7 @@ from meshwit.peer.leader.value_effects import (
     fail_unencodable,
     learn_from_step,
     open_folder,
+    set_variables,
     take_released,
 )
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
@@ -271,6 +272,12 @@ class LeaderService:
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
         if running.borrows:
             self.on_borrowing(running)
+
+    def set_variables(self, job: str, variables: dict[str, str] | None) -> None:
+        """Let the leader of a running script know the variables of its programs, for the run cache."""
+        for running in self.jobs:
+            if running.id == job and isinstance(running.leader, ScriptLeader):
+                self.apply(running.leader, set_variables, variables)
 
     def step_down(self, running: RunningJob, *, over: bool = False) -> None:
         """Stop leading a job that another peer leads now, or has led to its end (`over`); it has no outcome here."""

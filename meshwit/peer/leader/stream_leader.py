@@ -181,7 +181,7 @@ class StreamLeader(Leader):
     def reported(self, report: StreamReport, now: float) -> list[Effect]:
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
-            self._expected, self._failed, self._uncounted = report.total, report.failed, max(0, report.uncounted)
+            self._expected, self._failed, self._uncounted = report.total, report.failed, report.uncounted
             self._label(report.labels)
             for label, error in report.errors:
                 self.items.overrule(label, error)

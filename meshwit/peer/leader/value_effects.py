@@ -78,6 +78,13 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
     return EncodedTask(value, effect.activities)
 
 
+def set_variables(leader: JobLeader, _codec: Codec, _now: float, variables: dict[str, str] | None) -> list[Effect]:
+    """See `TaskFolder.variables`."""
+    if leader.folder is not None:
+        leader.folder.variables = variables
+    return []
+
+
 def open_folder(
     leader: JobLeader,
     _codec: Codec,

@@ -46,7 +46,8 @@ class StreamReport(msgspec.Struct, frozen=True):
         total: the number of items that it expects to send.
         failed: the number of items whose result it counts as a failure.
         notes: new lines for the log.
-        uncounted: the number of results that are no progress, such as attempts that are repeated.
+        uncounted: the number of results that are no progress, such as attempts that are repeated, less the
+            number of items that the caller has completed from its cache.
         labels: of the items that are sent with it, by their numbers in the stream.
         errors: further items that it counts as failures.
     """

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
@@ -93,6 +93,9 @@ class RecordedRuns(StepRuns):
                 return f"needs more disk space than this device has for a file {NOT_SENT_AHEAD}"
             is_home = self.has_home = False
         return super().prepare(number, peer, is_home=is_home, is_own=is_own, has_view=has_view)
+
+    def _find_cache_variables(self) -> Mapping[str, str] | None:
+        return self._setup.variables or None
 
     def _choose_view(self) -> ViewTerms | None:
         stand_in, terms = self._context.stand_in, super()._choose_view()

@@ -43,6 +43,7 @@ class ScriptRun(NamedTuple):
     input: str = ""
     timeout: float = 0.0
     local: Sequence[str] | None = None
+    cache: bool = False
 
     @property
     def named(self) -> dict[str, Any]:
@@ -67,7 +68,10 @@ class ScriptRun(NamedTuple):
             values = ["" if each is None else text_of(each) for each in given]
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
-        return command, values, CommandOptions(self.include or (), timeout_s=self.timeout or None, local_paths=local)
+        options = CommandOptions(
+            self.include or (), timeout_s=self.timeout or None, local_paths=local, cache=self.cache
+        )
+        return command, values, options
 
 
 def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]:
@@ -107,8 +111,9 @@ def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
     with contextlib.ExitStack() as stack:
         for attempt in itertools.count():
             assert isinstance(outcome, RunCourse)
-            prepared = call.prepare(folder, outcome, Audience.HOME)
-            reply, packed = execute(prepared.packed, host, log=False)
+            prepared = settlement.look_up(call.prepare(folder, outcome, Audience.HOME), host.variables or os.environ)
+            packed = prepared.restored or execute(prepared.packed, host, log=False)[1]
+            reply = unpack(packed, RunReply)
             may_repeat = reply.observations or check_findings(Attempt({}, {}, reply.findings, reply.missed))
             if not attempt and (reply.changes or may_repeat):
                 stack.enter_context(hold_lock(lock_path(folder.folder, f"calls{os.environ.get(NESTING_VARIABLE, '')}")))

@@ -5,16 +5,18 @@ from __future__ import annotations
 import enum
 import os
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
+
+import msgspec
 
 from meshwit.bench.capabilities import find_arch
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
 from meshwit.plugins.programs.script_runs import ScriptRun, report_run
-from meshwit.programs.messages import RunReply, unpack
+from meshwit.programs.messages import Packed, RunOutcome, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
@@ -50,10 +52,12 @@ class StepRuns:
     Attributes:
         has_home: the leader's device is among the step's workers.
         lacks_local_path: that device lacks a path that a run has declared local, so its failures prove nothing.
+        variables: those that the programs get; None if they are unknown, so that nothing is cached.
     """
 
     def __init__(self, context: Context, arguments_of: Callable[[int], list[Any]]) -> None:
         self.has_home, self.lacks_local_path = True, False
+        self.variables: Mapping[str, str] | None = None
         self._context, self._arguments_of = context, arguments_of
         self._attempts: dict[tuple[int, PeerId], PreparedRun] = {}
         self._courses: dict[int, RunCourse] = {}
@@ -80,10 +84,24 @@ class StepRuns:
             self._folder.is_unrestricted = self.has_home
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
             self._folder.view = self._choose_view() if has_view else None
-            prepared = self._attempts[number, peer] = self._prepare_run(number, course, audience)
+            prepared = self._prepare_run(number, course, audience)
+            if (variables := self._find_cache_variables()) is not None and audience is not Audience.OTHERS:
+                prepared = self._settlement.look_up(prepared, variables)
+            self._attempts[number, peer] = prepared
+            if prepared.restored:
+                return self._request_result(unpack(prepared.restored, RunReply))
             return "the run needs the caller's device" if is_outsider(peer) and prepared.in_place else prepared.packed
         except Exception as reason:
             return str(reason)
+
+    def _find_cache_variables(self) -> Mapping[str, str] | None:
+        return self.variables
+
+    def _request_result(self, restored: RunReply) -> Packed:
+        """The worker only makes the item's result from the output."""
+        outcome = RunOutcome(msgspec.structs.replace(restored, changes={}, observations=None, proof=""))
+        request = RunRequest(b"", job=self._folder.token, reply=msgspec.msgpack.encode(outcome))
+        return pack(request, [restored.stdout, restored.stderr], self._folder.store)
 
     def _choose_view(self) -> ViewTerms | None:
         return ViewTerms(find_arch()) if is_wanted(os.environ) else None
@@ -102,10 +120,10 @@ class StepRuns:
     def finish(self, number: int, peer: PeerId, reply: object) -> RunVerdict:
         """Apply the changes of an item's program if its attempt counts. Raises ValueError."""
         prepared = self._attempts.pop((number, peer))
-        if peer in self._others and not self._others[peer]:
+        if peer in self._others and not (self._others[peer] or prepared.restored):
             self._others[peer] = unpack(reply, RunReply).device
         self._settlement.policy.has_home = self.has_home
-        return self._settle(number, prepared, reply)
+        return self._settle(number, prepared, prepared.restored or reply)
 
     def _settle(self, number: int, prepared: PreparedRun, packed: Any) -> RunVerdict:
         outcome = self._settlement.settle(prepared, packed, uuid.uuid4().hex[:6], item=number)

@@ -64,6 +64,7 @@ class RunCourse(NamedTuple):
         was_in_view: its discarded attempt was, so any change can conflict with its next one.
         is_recalled: it has moved to the caller's device only because that was idle.
         has_company: although its place is `ALONE`, other runs have gone on.
+        may_restore: its result may come from the run cache.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -77,6 +78,7 @@ class RunCourse(NamedTuple):
     is_recalled: bool = False
     was_in_view: bool = False
     has_company: bool = False
+    may_restore: bool = True
 
 
 FIRST_COURSE: Final = RunCourse()

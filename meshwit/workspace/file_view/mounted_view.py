@@ -20,6 +20,7 @@ from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, 
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.local_services import answer_connects, find_listener
+from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
 from meshwit.workspace.commits.journal import undo_folder
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.caller_files import FileSource
@@ -29,7 +30,9 @@ from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
 from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
+from meshwit.workspace.file_view.tracing_filesystem import NOT_TRACED, TracingFilesystem
 from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
+from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.interrupted_runs import WrittenNames, make_private_folder
 from meshwit.workspace.observations import Dependence, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
@@ -49,6 +52,7 @@ class ViewShape(NamedTuple):
     Attributes:
         device: the caller's.
         exempt: see `LayerRules`.
+        traces_inputs: see `TracingFilesystem`.
     """
 
     device: str
@@ -56,6 +60,7 @@ class ViewShape(NamedTuple):
     group: int
     paths: DevicePaths
     exempt: bytes = b""
+    traces_inputs: bool = False
 
 
 class TaskOutcome(NamedTuple):
@@ -138,7 +143,10 @@ class MountedView:
             self._source, self._start_record(folder), rules, self.private / "contents", self._note_name
         )
         reserved = (join_path(os.fsencode(own.resolve()), b"") for own in (undo_folder(), SYSTEM.cache_folder()))
-        self._files = ViewFilesystem(self._layer, self.private, tuple(reserved), self._note_completion)
+        kind = TracingFilesystem if shape.traces_inputs else ViewFilesystem
+        self._files = kind(self._layer, self.private, tuple(reserved), self._note_completion)
+        if isinstance(self._files, TracingFilesystem):
+            self._files.begin_trace(NOT_TRACED)
         device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
         self._connection = FuseConnection(
             device,
@@ -224,6 +232,13 @@ class MountedView:
     def begin(self, folder: bytes, job: object) -> None:
         """Prepare for a task that starts in a folder. For another `job`, the system's files are checked again."""
         changed: list[tuple[ViewNode, bytes]] = []
+        if isinstance(self._files, TracingFilesystem):
+            with self._lock:
+                names, self._files.cached_names = self._files.cached_names, {}
+                self._files.begin_trace(
+                    "" if self._connection.minor >= INSPECTABLE_MINOR else "ran on Linux before 5.10"
+                )
+            self._expire(names, set(), folder)
         with self._lock:
             self._layer.record.observed.folder, self._layer.record.began_ns = folder, time.time_ns()
             self._source.begin_task()
@@ -237,6 +252,11 @@ class MountedView:
     def fail(self, fault: ViewFault) -> None:
         """Note that the running attempt does not count."""
         self._layer.record.fail(fault)
+
+    def take_trace(self) -> InputTrace | None:
+        """What the task has used, if the view traces that. Call it before `finish`."""
+        with self._lock:
+            return self._files.take_trace() if isinstance(self._files, TracingFilesystem) else None
 
     def finish(self, packer: ContentPacker, *, has_processes: bool) -> TaskOutcome:
         """End a task, and show the caller's files again. If it `has_processes`, they carry over to the next one."""

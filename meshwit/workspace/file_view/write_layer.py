@@ -19,7 +19,7 @@ from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
 from meshwit.system.mounting.fuse import ROOT_NODE
 from meshwit.workspace.file_view.caller_files import FileSource, describe_change
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
-from meshwit.workspace.file_view.queries import ViewFaultError, join_path
+from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.observations import (
     IS_OWN,
@@ -64,6 +64,7 @@ class WriteLayer:
         vacated: the caller's paths whose files or folders were removed or moved.
         held: written files that were still open when the layer was reset, by their paths.
         system_paths: what the kernel may have cached of the system's files.
+        on_listing: called with the caller's entries of a folder, whenever they are used.
     """
 
     def __init__(
@@ -79,6 +80,7 @@ class WriteLayer:
         self.vacated: set[bytes] = set()
         self.held: dict[bytes, ViewNode] = {}
         self.system_paths: dict[bytes, tuple[ViewNode, FileStatus | None]] = {}
+        self.on_listing: Callable[[ViewNode, FolderNames], None] = lambda *_: None
         self._contents, self._on_name = contents, on_name
         self._numbers = itertools.count(ROOT_NODE + 1)
         self._above_mounts = {parent for path in rules.mount_points for parent in parents(path)}
@@ -134,12 +136,17 @@ class WriteLayer:
                 return status
         return _STAND_IN
 
+    def is_stand_in(self, node: ViewNode) -> bool:
+        """Whether a node exists only for a mount, and shows nothing of the caller's."""
+        return node.status is _STAND_IN or node.origin in self.rules.mount_points
+
     def list_names(self, folder: ViewNode, thread: int | None) -> dict[bytes, int]:
         """The names of a folder with the types of their modes; see `TaskRecord.list_names`."""
         names: dict[bytes, int] = {}
         if folder.origin and folder.status is not _STAND_IN:
             path = folder.origin
             found = self.source.names(path) if folder.is_system else self.record.list_names(path, thread)
+            self.on_listing(folder, found)
             names = dict(zip(found.split(), [kind << 12 for kind in found.types], strict=True))
             names |= {node.name: node.mode for node in self.held.values() if node.parent is folder}
         if folder.status is _STAND_IN:

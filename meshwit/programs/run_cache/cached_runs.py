@@ -1,0 +1,119 @@
+"""The stored form of a run: its result, and the conditions under which running it again would give the same."""
+
+from __future__ import annotations
+
+import enum
+import hashlib
+import zlib
+from typing import Final
+
+import msgspec
+
+from meshwit.programs.messages import RunReply
+from meshwit.workspace.entries import StoredContent
+from meshwit.workspace.observations import FileStatus, ListingUse
+
+MAGIC: Final = b"MWR1"
+"""Change it whenever a trace or a condition changes its meaning. Other entries are misses."""
+_DIGEST_BYTES: Final = 32
+
+
+class OutputUse(enum.IntEnum):
+    """How a run writes a path without depending on what is there."""
+
+    NONE = 0
+    OVERWRITE = 1
+    """An existing file keeps its mode."""
+    REPLACE = 2
+    APPEND = 3
+    ENSURE_FOLDER = 4
+
+
+class PathCondition(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What a run needs at one path. Except for an output, the type, mode, rights and link target always count.
+
+    Attributes:
+        status: as the run found it; see `TracedPath`.
+        has_times: the whole status counts.
+        digest: of the content, if that counts and the times do not.
+        may_be_absent, modes: what an output may find.
+    """
+
+    status: FileStatus | None
+    has_size: bool = False
+    has_times: bool = False
+    is_read: bool = False
+    digest: bytes = b""
+    output: OutputUse = OutputUse.NONE
+    may_be_absent: bool = False
+    modes: tuple[int, ...] = ()
+
+
+class ListingCondition(msgspec.Struct, frozen=True, array_like=True):
+    """What a run needs of a folder's names.
+
+    Attributes:
+        use: for validation.
+        changed_ns: see `FolderNames`.
+        digest: of all names and types in their order, or of the sorted ones that match the `patterns`.
+        modules: instead, if Python only searched it for modules: the names that may be one.
+    """
+
+    path: bytes
+    use: ListingUse
+    changed_ns: int
+    digest: bytes = b""
+    patterns: tuple[bytes, ...] = ()
+    modules: frozenset[bytes] | None = None
+
+
+class SettingsDigest(msgspec.Struct, frozen=True):
+    """Identifies the variables of a run without revealing them.
+
+    Attributes:
+        digest: of all together, so that no value can be guessed by itself.
+        tags: one byte for each, which is enough to name the cause of most misses.
+        session_names: the variables of a session that count, because the run's code names them.
+    """
+
+    digest: bytes
+    tags: dict[bytes, int]
+    session_names: frozenset[bytes]
+
+
+class CachedRun(msgspec.Struct, frozen=True):
+    """One entry. `key` identifies the folder, the command and stdin."""
+
+    key: str
+    settings: SettingsDigest
+    paths: dict[bytes, PathCondition]
+    listings: list[ListingCondition]
+    reply: RunReply
+
+    @property
+    def blobs(self) -> set[StoredContent]:
+        """The contents that are in the blob store."""
+        contents = self.reply.stdout, self.reply.stderr, *(change.content for change in self.reply.changes.values())
+        return {content for content in contents if isinstance(content, StoredContent)}
+
+
+def digest_of(value: object) -> bytes:
+    """The BLAKE2b-256 hash of a value's MessagePack encoding."""
+    return hashlib.blake2b(msgspec.msgpack.encode(value, order="deterministic"), digest_size=_DIGEST_BYTES).digest()
+
+
+def encode_run(run: CachedRun) -> bytes:
+    """The content of an entry's file."""
+    body = zlib.compress(msgspec.msgpack.encode(run), 1)
+    return MAGIC + digest_of(body) + body
+
+
+def decode_run(data: bytes) -> CachedRun:
+    """The reverse. Raises ValueError if the entry is damaged or has another format."""
+    body = data[len(MAGIC) + _DIGEST_BYTES :]
+    if not data.startswith(MAGIC + digest_of(body)):
+        raise ValueError("the entry is damaged")
+    try:
+        return msgspec.msgpack.decode(zlib.decompress(body), type=CachedRun)
+    except (zlib.error, msgspec.MsgspecError) as reason:
+        raise ValueError(f"the entry is invalid: {reason}") from None

@@ -1,0 +1,237 @@
+"""Turns the trace of a run into the conditions under which its result holds."""
+
+from __future__ import annotations
+
+import posixpath
+import stat
+from collections.abc import Iterator, Mapping
+from functools import cache
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.programs.messages import RunReply, RunRequest
+from meshwit.programs.run_cache.cached_runs import ListingCondition, OutputUse, PathCondition
+from meshwit.programs.run_cache.file_contents import check_closed, hash_version
+from meshwit.programs.run_cache.listed_names import digest_names, list_patterns, select_modules
+from meshwit.programs.run_cache.program_traits import CodeHint, ProgramTraits, TimeUse
+from meshwit.programs.run_cache.run_code import RunCode
+from meshwit.workspace.entries import Entries, EntryKind, PathEntry
+from meshwit.workspace.file_view.queries import FolderNames
+from meshwit.workspace.input_trace import FirstWrite, TracedPath
+from meshwit.workspace.observations import FileStatus, ListingUse
+from meshwit.workspace.paths import display_path, is_bytecode, is_code, parents
+
+HASHED_BYTES_PER_S: Final = 500 * 10**6
+"""A file that would take longer to hash than a second and than the run is identified by its status instead."""
+_CHANGES_SHELL: Final = (b"BASH_ENV", b"BASH_FUNC_", b"BASHOPTS")
+
+
+class RunDependencies:
+    """Of a traced run whose changes have not been applied yet. Raises as `read_version`.
+
+    Attributes:
+        code: what the run has executed.
+    """
+
+    def __init__(self, request: RunRequest, reply: RunReply, variables: Mapping[bytes, bytes], stdin: bytes) -> None:
+        assert reply.inputs is not None and reply.observations is not None
+        self._request, self._seconds, self._trace, observed = request, reply.seconds, reply.inputs, reply.observations
+        self._observed, self._paths = observed, dict(self._trace.paths)
+        self._programs = [ProgramTraits(program, observed.folder) for program in self._trace.programs]
+        self._changes = {observed.lengthen(path): change for path, change in reply.changes.items()}
+        self._has_plain_shell = not any(name.startswith(_CHANGES_SHELL) for name in variables)
+        self._timed: set[bytes] = set()
+        self._add_moved_files()
+        replaced = self._add_compiled_sources()
+        read = {path: seen.status for path, seen in self._paths.items() if seen.status and seen.is_read}
+        arguments = (b" ".join(program.arguments) for program in self._programs)
+        code = (value for value in variables.values() if b" " in value or b"(" in value or value.startswith(b"-"))
+        written = (change.content for path, change in self._changes.items() if path.endswith((b".py", b".sh", b".pl")))
+        self.code = RunCode(
+            [request.command, stdin, *code, *arguments, *(text for text in written if isinstance(text, bytes))],
+            {path: status for path, status in read.items() if not is_bytecode(path)},
+        )
+        self._find_time_use = cache(lambda program: self.code.find_time_use(self._programs[program]))
+        self._drop_bytecode(replaced)
+        changed = (path for path, seen in self._trace.paths.items() if seen.write)
+        self._working_folders = {b"/", b"/tmp", *parents(observed.folder + b"/"), *map(posixpath.dirname, changed)}
+        self._listed = {listing.path for listing in self._trace.listings}
+
+    @property
+    def changes(self) -> Entries:
+        """Those to restore."""
+        return {self._observed.shorten(path): change for path, change in self._changes.items()}
+
+    def find_obstacle(self) -> str:
+        """Why no conditions can cover the run. It completes "it ...", and is empty if they can."""
+        for program, path in sorted(self._trace.device_paths):
+            if not self._programs[program].may_use(path):
+                return f"used {display_path(path)}, which is each device's own"
+        reporters = (display_path(program.name) for program in self._programs if program.reports_device)
+        return next((f"ran {name}, which describes its device" for name in reporters), "")
+
+    # --- what the trace implies ------------------------------------------------------------------------------------
+
+    def _add_moved_files(self) -> None:
+        """Files move with their folder without a request, and a change can carry the time or content of its source."""
+        for path, seen in self._observed.paths.items():
+            if path in self._changes or self._trace.has_moved_folders:
+                self._paths.setdefault(path, TracedPath(seen.status, is_needed=True))
+        kept_times = {change.modified_ns for change in self._changes.values()} - {0}
+        self._timed.update(
+            path for path, seen in self._paths.items() if seen.status and seen.status.modified_ns in kept_times
+        )
+
+    def _add_compiled_sources(self) -> set[bytes]:
+        """Python reads a module's bytecode in place of its source. Returns the files that a source stands for."""
+        replaced = set()
+        for path, compiled in self._trace.paths.items():
+            if compiled.is_read and compiled.status and is_bytecode(path):
+                folder, name = posixpath.split(path)
+                origin = posixpath.join(posixpath.dirname(folder), name.partition(b".")[0] + b".py")
+                if (source := self._paths.get(origin)) and source.status and stat.S_ISREG(source.status.mode):
+                    if source.is_read or source.status.changed_ns < compiled.status.changed_ns:
+                        replaced.add(path)
+                    else:  # Python overlooks an edit that keeps the size and the second
+                        self._timed.add(origin)
+                    self._paths[origin] = replace(source, is_read=True)
+                else:  # the source is behind a link
+                    self._timed.update(other for other in self._paths if other.endswith(b".py"))
+        return replaced
+
+    def _drop_bytecode(self, replaced: set[bytes]) -> None:
+        """Bytecode is neither input nor output, as long as only imports use it."""
+        bytecode = {path: seen for path, seen in self._paths.items() if is_bytecode(path)}
+        users = {program for seen in bytecode.values() for program in (*seen.lookups, *seen.examiners)}
+        is_listed = any(is_bytecode(listing.path) for listing in self._trace.listings)
+        is_imported = bytecode and not is_listed and all(self._programs[one].is_python for one in users)
+        if not is_imported or self.code.names(CodeHint.PYTHON_BYTECODE):
+            return
+        for path, seen in bytecode.items():
+            self._changes.pop(path, None)
+            if path in replaced or not (seen.is_read and seen.status):
+                del self._paths[path]
+
+    # --- paths -----------------------------------------------------------------------------------------------------
+
+    def list_paths(self) -> dict[bytes, PathCondition]:
+        """The conditions, with each folder before its contents."""
+        conditions: dict[bytes, PathCondition] = {}
+        implied: set[bytes] = set()
+        for path, seen in sorted(self._paths.items()):
+            if posixpath.dirname(path) in implied:
+                implied.add(path)
+                continue
+            condition = conditions[path] = self._describe(path, seen)
+            if condition.output is not OutputUse.ENSURE_FOLDER and not _is_folder(seen.status):
+                implied.add(path)  # whatever is below it, the run has put there
+        return conditions
+
+    def _describe(self, path: bytes, seen: TracedPath) -> PathCondition:
+        status, has_times = seen.status, self._has_times(path, seen)
+        is_input = has_times or seen.is_read or seen.is_needed or self._trace.has_moved_folders
+        if not is_input and (output := self._describe_folder(path, seen) or self._describe_output(path, seen)):
+            return output
+        if status is None or not stat.S_ISREG(status.mode):
+            return PathCondition(status, has_times=has_times)
+        is_read = seen.is_read or seen.write in (FirstWrite.OPENED, FirstWrite.APPENDED)
+        if is_read:
+            check_closed(path, status)
+            has_times |= status.size > HASHED_BYTES_PER_S * max(1.0, self._seconds)
+        digest = hash_version(path, status) if is_read and not has_times else b""
+        has_size = is_read or bool(seen.examiners)
+        return PathCondition(status, has_size=has_size, has_times=has_times, is_read=is_read, digest=digest)
+
+    def _has_times(self, path: bytes, seen: TracedPath) -> bool:
+        for program, is_named in seen.examiners.items():
+            use = self._find_time_use(program)
+            if use is TimeUse.ALL:
+                return True
+            is_import = (is_code(path) and seen.is_read) or path in self._listed
+            is_used = use is TimeUse.MOST or (use is TimeUse.NAMED_DATA and is_named and not is_import)
+            if is_used and (path not in self._working_folders or self._is_argument(path, program)):
+                return True
+        return path in self._timed
+
+    def _is_argument(self, path: bytes, program: int) -> bool:
+        words = filter(None, self._programs[program].arguments)
+        return self.code.names_folder(path) or any(
+            posixpath.normpath(self._observed.lengthen(word)) == path for word in words
+        )
+
+    def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
+            return None
+        mode, change = 0o777 & ~(self._request.umask & 0o077), self._changes.get(path)
+        if seen.status is None:
+            is_usual = change is not None and change.kind is EntryKind.FOLDER and seen.creation_mode == mode
+        else:
+            is_usual = (
+                change is None and seen.status.mode == stat.S_IFDIR | mode and not self.code.names(CodeHint.UMASK)
+            )
+        condition = PathCondition(seen.status, output=OutputUse.ENSURE_FOLDER, may_be_absent=True, modes=(mode,))
+        return condition if is_usual else None
+
+    def _describe_output(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        status, change = seen.status, self._changes.get(path)
+        if not seen.write or change is None or change.content is None or (status and not stat.S_ISREG(status.mode)):
+            return None
+        if change.same_as or change.source not in (b"", self._observed.shorten(path)):
+            return None
+        if not (use := self._classify_output(path, seen, change)):
+            return None
+        mode = stat.S_IMODE(status.mode) if status else seen.creation_mode
+        if use is OutputUse.REPLACE:
+            return PathCondition(status, output=use, may_be_absent=True)
+        assert mode is not None
+        return PathCondition(status, output=use, may_be_absent=seen.creation_mode == mode, modes=(mode, change.mode))
+
+    def _classify_output(self, path: bytes, seen: TracedPath, change: PathEntry) -> OutputUse:
+        """The call that writes a file looks it up once. Any other lookup is a test."""
+        writer, programs = self._programs[seen.writer], self._programs
+        if seen.write is FirstWrite.APPENDED:
+            is_blind = (writer.is_shell or writer.name == b"tee") and all(
+                not is_named and (programs[one].is_shell or programs[one].is_text_tool)
+                for one, is_named in seen.examiners.items()
+            )
+            is_append = change.kind is EntryKind.APPENDED and len(seen.lookups) == 1
+            return OutputUse.APPEND if is_append and is_blind else OutputUse.NONE
+        if change.kind is not EntryKind.FILE or not seen.lookups:
+            return OutputUse.NONE
+        if (first := programs[seen.lookups[0]]).clears(path):
+            return OutputUse.REPLACE if seen.status is None or writer is first else OutputUse.NONE
+        if writer.overwrites_anyway:
+            others = {*seen.lookups, *seen.examiners} - {seen.writer}
+            if seen.write is FirstWrite.OPENED or not all(programs[one].compiles_to(path) for one in others):
+                return OutputUse.NONE
+            is_replaced = writer.name == b"mv" or seen.write in (FirstWrite.REMOVED, FirstWrite.RENAMED_OVER)
+            return OutputUse.REPLACE if is_replaced else OutputUse.OVERWRITE
+        uses = {FirstWrite.TRUNCATED: OutputUse.OVERWRITE, FirstWrite.RENAMED_OVER: OutputUse.REPLACE}
+        return uses.get(seen.write, OutputUse.NONE) if len(seen.lookups) == 1 and not seen.examiners else OutputUse.NONE
+
+    # --- listings --------------------------------------------------------------------------------------------------
+
+    def list_listings(self) -> Iterator[ListingCondition]:
+        """The conditions. If a folder changed during the run, they contradict each other."""
+        for listing in self._trace.listings:
+            found, program = FolderNames(listing.names, listing.types, 0), self._programs[listing.program]
+            use = observed.use if (observed := self._observed.listings.get(listing.path)) else ListingUse.SEARCH
+            condition = ListingCondition(listing.path, use, listing.changed_ns)
+            if program.is_python and self._is_for_imports(use):
+                yield replace(condition, modules=select_modules(found))
+                continue
+            is_command = (
+                program.is_shell and self._has_plain_shell and program.arguments == [b"-c", self._request.command]
+            )
+            patterns = list_patterns(self._request.command) if is_command else ()
+            yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
+
+    def _is_for_imports(self, use: ListingUse) -> bool:
+        if use is ListingUse.WHOLE or self.code.names(CodeHint.PYTHON_LISTING):
+            return False
+        return use is ListingUse.IMPORT or not self.code.has_packages
+
+
+def _is_folder(status: FileStatus | None) -> bool:
+    return status is not None and stat.S_ISDIR(status.mode)

@@ -1,0 +1,157 @@
+"""Looks up and stores the runs of one job, on the caller's device."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.files.blob_store import file_hash
+from meshwit.programs.messages import RunReply, RunRequest, pack, unpack
+from meshwit.programs.run_cache import run_store
+from meshwit.programs.run_cache.cached_runs import CachedRun, decode_run, digest_of, encode_run
+from meshwit.programs.run_cache.dependencies import RunDependencies
+from meshwit.programs.run_cache.matching import EntryMatch
+from meshwit.programs.run_cache.run_code import SEARCHED_BYTES_MAX
+from meshwit.programs.run_cache.run_settings import RunSettings
+from meshwit.programs.run_cache.sharing import OwnDevices, SharedEntries
+from meshwit.programs.run_preparation import CallerFolder, PreparedRun
+from meshwit.system import SYSTEM
+from meshwit.workspace.entries import StoredContent, open_content
+from meshwit.workspace.file_view.queries import ViewFaultError
+
+DEVICE_NAME: Final = "cache"
+"""The `RunReply.device` of a restored run."""
+_NAME_BYTES: Final = 16
+
+
+class JobCache:
+    """For runs that get these `variables`. Thread-safe. An error of the disk is a miss, or leaves a run unstored."""
+
+    def __init__(self, folder: CallerFolder, variables: Mapping[str, str], devices: OwnDevices | None = None) -> None:
+        self._folder, self._path = folder, os.path.realpath(os.fsencode(folder.folder))
+        self._variables = {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
+        self._scope = digest_of(self._path)[:_NAME_BYTES].hex()
+        self._shared = SharedEntries(devices, self._scope, folder.store) if devices else None
+        self._settings: dict[bytes, RunSettings] = {}
+
+    def _make_key(self, request: RunRequest) -> str:
+        return f"{self._scope}/{digest_of((request.command, request.stdin))[:_NAME_BYTES].hex()}"
+
+    def _find_settings(self, request: RunRequest) -> RunSettings:
+        assert request.view is not None
+        if (key := digest_of((sorted(request.variables.items()), request.umask))) not in self._settings:
+            others = {b"the umask": request.umask, b"the user": SYSTEM.owner_ids(), b"the processor": request.view.arch}
+            self._settings[key] = RunSettings(self._variables | request.variables, others)
+        return self._settings[key]
+
+    # --- restoring -------------------------------------------------------------------------------------------------
+
+    def look_up(self, run: PreparedRun) -> PreparedRun:
+        """The run with its `restored` reply, or with the cause of the miss."""
+        request = unpack(run.packed, RunRequest)
+        if not request.traces_inputs:
+            return run
+        found = self._find_here(request)
+        if isinstance(found, str):
+            found = self._find_elsewhere(request) or found
+        if isinstance(found, str):
+            return run._replace(miss=found)
+        reply = replace(found.make_reply(), proof=self._folder.secret, device=DEVICE_NAME)
+        return run._replace(restored=pack(reply, found.run.blobs, self._folder.store))
+
+    def _find_here(self, request: RunRequest) -> EntryMatch | str:
+        causes = []
+        for file in run_store.list_files(self._make_key(request)):
+            try:
+                found = self._match(decode_run(file.read_bytes()), request)
+            except (OSError, ValueError):
+                found = "its entry is damaged"
+            if isinstance(found, str):
+                causes.append(found)
+            elif not self._list_lost(found.run):
+                with contextlib.suppress(OSError):
+                    os.utime(file)
+                return found
+            else:
+                causes.insert(0, "its output was evicted or damaged")
+        return causes[0] if causes else "no result is stored for this command, stdin and folder"
+
+    def _find_elsewhere(self, request: RunRequest) -> EntryMatch | None:
+        if self._shared is None:
+            return None
+        for device, run in self._shared.find(self._make_key(request)):
+            if isinstance(found := self._match(run, request), EntryMatch):
+                if lost := self._list_lost(run):
+                    self._shared.fetch_blobs(device, lost, run.reply.seconds)
+                if all(map(self._is_intact, lost)):
+                    store_run(run)
+                    return found
+        return None
+
+    def _match(self, run: CachedRun, request: RunRequest) -> EntryMatch | str:
+        if run.key != self._make_key(request):
+            return "its entry is damaged"
+        if request.timeout_s and run.reply.seconds > request.timeout_s:
+            return "the stored run took longer than the timeout"
+        match = EntryMatch(run, self._path)
+        return self._find_settings(request).find_change(run.settings) or match.find_change() or match
+
+    def _list_lost(self, run: CachedRun) -> list[StoredContent]:
+        return [blob for blob in run.blobs if not self._is_intact(blob)]
+
+    def _is_intact(self, content: StoredContent) -> bool:
+        with contextlib.suppress(OSError):
+            with (path := content.bind(self._folder.store).path).open("rb") as file:
+                if file_hash(file) == content.hash:
+                    return True
+            path.unlink()  # the store would take it for the output of the next run
+        return False
+
+    # --- storing ---------------------------------------------------------------------------------------------------
+
+    def describe(self, run: PreparedRun, reply: RunReply) -> CachedRun | str:
+        """The entry for an attempt on one of the owner's devices, or why there is none; that completes "it ...".
+
+        Call it before the changes are applied, since they may replace the inputs.
+        """
+        request = unpack(run.packed, RunRequest)
+        if obstacle := _find_obstacle(request, reply):
+            return obstacle
+        try:
+            with open_content(request.stdin, self._folder.store) as stdin:
+                found = RunDependencies(request, reply, self._variables, stdin.read(SEARCHED_BYTES_MAX))
+            return found.find_obstacle() or CachedRun(
+                key=self._make_key(request),
+                settings=self._find_settings(request).summarize(found.code.list_session_names()),
+                paths=found.list_paths(),
+                listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
+                reply=RunReply(seconds=reply.seconds, stdout=reply.stdout, stderr=reply.stderr, changes=found.changes),
+            )
+        except ViewFaultError as error:
+            return str(error)
+        except (OSError, ValueError, LookupError) as reason:
+            return f"has inputs that cannot be checked ({reason})"
+
+
+def store_run(run: CachedRun) -> str:
+    """Add an entry. Returns why that has failed, if it has."""
+    data = encode_run(run)
+    try:
+        run_store.add_variant(run.key, digest_of(data)[:_NAME_BYTES].hex(), data)
+    except OSError as reason:
+        return f"could not be stored ({reason.strerror})"
+    return ""
+
+
+def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
+    if reply.failure or reply.left_processes:
+        return "failed" if reply.failure else "left processes running"
+    if request.local_paths:
+        return "has local paths, whose use is not seen"
+    if reply.inputs is None or reply.observations is None or reply.observations.fault:
+        return f"was not traced on {reply.device}"
+    return reply.inputs.obstacle

@@ -1,0 +1,47 @@
+"""Which names of a listing can have influenced a run. Core."""
+
+from __future__ import annotations
+
+import fnmatch
+import re
+import stat
+from collections.abc import Sequence
+from typing import Final
+
+from meshwit.programs.run_cache.cached_runs import digest_of
+from meshwit.workspace.file_view.queries import FolderNames
+from meshwit.workspace.paths import is_bytecode
+
+_MODULE: Final = re.compile(rb".*\.(py|pyc|so|pth|dist-info|egg|egg-info|egg-link)", re.S)
+_HIDES_PATTERNS: Final = re.compile(rb"[$`\\]|\b(eval|source|shopt|alias|trap|compgen)\b|(^|[\s;&|(])\.\s|[@+!?*]\(")
+_PLAIN_PATTERN: Final = re.compile(rb"[\w./*-]+")
+
+
+def digest_names(found: FolderNames, patterns: Sequence[bytes]) -> bytes:
+    """See `ListingCondition.digest`."""
+    if not patterns:
+        return digest_of((found.names, found.types))
+    entries = zip(found.split(), found.types, strict=True)
+    return digest_of(sorted(entry for entry in entries if any(fnmatch.fnmatchcase(entry[0], one) for one in patterns)))
+
+
+def is_module_file(name: bytes) -> bool:
+    """Whether Python's importer recognizes a name by its extension."""
+    return bool(_MODULE.fullmatch(name))
+
+
+def select_modules(found: FolderNames) -> frozenset[bytes]:
+    """The names that may be modules or packages."""
+    return frozenset(
+        name
+        for name, kind in zip(found.split(), found.types, strict=True)
+        if is_module_file(name) or not (kind << 12 == stat.S_IFREG or b"." in name or is_bytecode(name))
+    )
+
+
+def list_patterns(command: bytes) -> tuple[bytes, ...]:
+    """All patterns by which a shell selects names for a command; none if they cannot be known."""
+    words = [word for word in re.split(rb"[\s;&|<>()]+", command) if re.search(rb"[*?\[]", word) and word.strip(b"[")]
+    if _HIDES_PATTERNS.search(command) or not all(map(_PLAIN_PATTERN.fullmatch, words)):
+        return ()
+    return tuple(sorted({part for word in words for part in word.split(b"/") if b"*" in part}))

@@ -1,0 +1,164 @@
+"""What a program does with the things that it learns. Core.
+
+Nearly every program examines its inputs, and no system call shows whether it uses their modification times. So those
+count unless there is evidence to the contrary: the program is a known tool, an interpreter whose code never names them,
+or a binary that imports no such function. A mistake in the other direction costs only a miss.
+"""
+
+from __future__ import annotations
+
+import enum
+import posixpath
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from meshwit.workspace.input_trace import TracedProgram
+
+
+class CodeHint(enum.Enum):
+    """Something that source code or a binary may name. The values are patterns."""
+
+    SHELL_TIMES = rb"-(?<![\w-]-)(nt|ot|ef)\b|-N\b(?<=[\[t!&|(ao]\s-N)|GLOBSORT"
+    PYTHON_TIMES = (
+        rb"(st_|get)[mca]time|copystat|\b[lf]?stat\b(?!\([^()]*\)\.st_size)|same(open)?file|tarfile|zip(file|app)|copy(2|tree)|"
+        rb"make_archive|filecmp|py_compile|compileall|ctypes|cffi|distutils|http\.server"
+    )
+    PYTHON_LISTING = (
+        rb"(list|scan|iter)dir|\b[ir]?glob\b|[.f]walk\b|walk\(|walk as|(copy|rm)tree|rmdir|make_archive|tarfile|"
+        rb"zip(file|app)|filecmp|compileall|unittest|pkgutil|mailbox|ctypes|cffi|distutils|http\.server"
+    )
+    PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
+    WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
+    UMASK = rb"umask"
+    PERL_TIMES = rb"\bl?stat\b|-[MAC]\b|XSLoader|DynaLoader|syscall"
+    COMPILER_TIMES = rb"__TIMESTAMP__|GCC\s+dependency"
+    NATIVE_STATUS = (
+        rb"stat(x|at)?(64)?(_time64)?\0|last_write_time|fts(64)?_|ftw(64)?\0|syscall\0|dlsym\0|stat_i|Go build"
+    )
+
+
+class TimeUse(enum.IntEnum):
+    """Whose times count, among the paths that a program has examined."""
+
+    NONE = 0
+    NAMED_DATA = 1
+    """Python with packages: what it examined by name, apart from its modules."""
+    MOST = 2
+    """All but the folders that the run works in, which most programs examine and all runs change."""
+    ALL = 3
+
+
+_SHELL: Final = re.compile(rb"(ba|da|a)?sh")
+_PYTHON: Final = re.compile(rb"python[\d.]*t?")
+_PERL: Final = re.compile(rb"perl[\d.]*")
+_TOOLCHAIN: Final = re.compile(
+    rb"([\w-]+-)?(gcc|g\+\+|cc|c\+\+|cpp|cc1|cc1plus|gfortran|f951|collect2|lto1|as|ld(\.bfd|\.gold)?)(-[\d.]+)?"
+)
+_MEDIA: Final = re.compile(rb"ffmpeg|ffprobe")
+_TEXT_TOOL: Final = re.compile(
+    rb"[gm]?awk|b2sum|base(32|64|name)|bc|cat|chmod|cksum|cmp|comm|csplit|cut|dd|dirname|echo|env|(un)?expand|expr|"
+    rb"factor|false|fmt|fold|[ef]?grep|head|hexdump|iconv|id|join|jq|ln|md5sum|mkdir|mktemp|nice|nl|nproc|numfmt|od|"
+    rb"paste|printenv|printf|pwd|readlink|realpath|rev|rm|rmdir|sed|seq|sha\d+sum|shuf|sleep|sort|split|tac|tail|tee|"
+    rb"timeout|tr|true|truncate|uname|uniq|wc|xargs|xxd|yes"
+)
+_TIMELESS_OPTIONS: Final[Mapping[bytes, bytes]] = {
+    b"cp": rb"-[fnrRLPTtv]+",
+    b"mv": rb"-[fnTtv]+",
+    b"ls": rb"-[1aAdFprR]+",
+    b"diff": rb"-[qrswbi]+",
+    b"date": rb"-u",
+    b"touch": rb"-c",
+    b"find": rb"-(i?name|i?path|i?regex|type|m(ax|in)depth|print0?|prune|not|[oaL]|size|empty|exec)",
+    **dict.fromkeys((b"test", b"["), rb"-[defhLnrswxz]"),
+}
+"""These tools ignore times if all their options match."""
+_TIMELESS_WITH: Final[Mapping[bytes, bytes]] = {
+    b"gzip": rb"-\d?(cd|dc|cn|nc)\w*|-c -[dn]|-[dn] -c",
+    **dict.fromkeys((b"bzip2", b"xz", b"zstd"), rb"-[\dd]?c\w*"),
+}
+"""These do if their options begin like this."""
+_OF_METADATA: Final = re.compile(
+    rb"ls|v?dir|stat|find|date|touch|test|\[|cp|mv|du|tree|(bsd)?tar|cpio|zip|7z.?|rsync|g?make|ninja|zsh|m?ksh"
+)
+_OF_DEVICE: Final = re.compile(rb"df|free|hostname|lscpu|nvidia-smi|ps|uptime")
+_STREAMS: Final = re.compile(
+    rb"/dev/(null|zero|full|u?random|tty|std(in|out|err)|fd(/\d+)?)|/sys/fs/selinux(/.*)?|/run/(nscd|systemd)|/var/lib/sss|"
+    rb"/proc/(filesystems|mounts|self/(exe|maps|mountinfo|mounts|cgroup|fd(/\d+)?)|"
+    rb"sys/(kernel/ngroups_max|vm/overcommit_memory|crypto/fips_enabled))|"
+    rb"/sys/(devices/system/cpu(/online|/possible)?|kernel/mm/transparent_hugepage/\w+)"
+)
+"""Any program may use these."""
+_PLATFORM: Final = re.compile(
+    rb"/(dev|proc|sys)|/dev/(ptmx|pts/.*|nvidia.*|dri(/.*)?|char/.*|kfd|dxg)|"
+    rb"/dev/shm/(sem\.|__KMP_|pymp?-|torch_|joblib_memmapping_|nccl-|cuda).*|"
+    rb"/proc/((thread-)?self(/(?!root|cwd).*)?|cpuinfo|meminfo|stat|cgroups|devices|modules|version\w*|driver/.*|sys/.*)|"
+    rb"/sys/(devices/system|fs/cgroup|kernel/mm|bus/pci|module)(/.*)?|/(etc|run|tmp|usr|var)/.*"
+)
+"""Libraries use these to adapt to the hardware and to find the network. A shell or a text tool reads them as data."""
+
+
+class ProgramTraits:
+    """One program of a run in a `folder`. A binary in there is never taken for a known tool."""
+
+    def __init__(self, program: TracedProgram, folder: bytes) -> None:
+        self.executable, self.arguments = program.executable, program.arguments.split(b"\0")[1:-1]
+        above, name = posixpath.split(program.executable)
+        if name in (b"busybox", b"coreutils"):
+            name = posixpath.basename(program.arguments.partition(b"\0")[0])
+        self.is_python, self.is_perl = bool(_PYTHON.fullmatch(name)), bool(_PERL.fullmatch(name))
+        is_installed = above.startswith((b"/usr/", b"/bin", b"/nix/store/")) or b"conda" in above or b"/envs/" in above
+        self.name = name if is_installed and above != folder else b""
+        self.is_shell, self.is_compiler = bool(_SHELL.fullmatch(self.name)), bool(_TOOLCHAIN.fullmatch(self.name))
+        self.is_text_tool = bool(_TEXT_TOOL.fullmatch(self.name))
+        self.reports_device = bool(_OF_DEVICE.fullmatch(self.name))
+        self._options = [word for word in self.arguments if word.startswith(b"-") and word not in (b"-", b"--")]
+
+    def _has_only(self, options: bytes) -> bool:
+        return all(re.fullmatch(options, option) for option in self._options)
+
+    @property
+    def known_time_use(self) -> TimeUse | None:
+        """None if its code decides."""
+        allowed, needed = _TIMELESS_OPTIONS.get(self.name), _TIMELESS_WITH.get(self.name)
+        if any(b"filefuncs" in word or b"ts_from_file" in word for word in self.arguments):  # of gawk and ffmpeg
+            return TimeUse.ALL
+        if self.is_text_tool or _MEDIA.fullmatch(self.name) or (allowed and self._has_only(allowed)):
+            return TimeUse.NONE
+        if needed and re.match(needed, b" ".join(self._options)):
+            return TimeUse.NONE
+        return TimeUse.ALL if _OF_METADATA.fullmatch(self.name) else None
+
+    @property
+    def time_hint(self) -> CodeHint | None:
+        """For an interpreter or a compiler, how its code asks for times."""
+        if self.is_shell or self.is_python:
+            return CodeHint.SHELL_TIMES if self.is_shell else CodeHint.PYTHON_TIMES
+        return CodeHint.PERL_TIMES if self.is_perl else CodeHint.COMPILER_TIMES if self.is_compiler else None
+
+    @property
+    def overwrites_anyway(self) -> bool:
+        """Whether it tests for its output, but replaces a file that it finds there."""
+        return self.is_compiler or self.name == b"sort" or (self.name in (b"cp", b"mv") and self._has_only(rb"-[fT]+"))
+
+    def compiles_to(self, path: bytes) -> bool:
+        """Whether it is part of a compiler that has a file of this name as its output."""
+        outputs = (word for option, word in zip(self.arguments, self.arguments[1:], strict=False) if option == b"-o")
+        return self.is_compiler and posixpath.basename(path) in map(posixpath.basename, outputs)
+
+    def clears(self, path: bytes) -> bool:
+        """Whether it is `rm -f` for a file of this name."""
+        is_named = posixpath.basename(path) in map(posixpath.basename, self.arguments)
+        return self.name == b"rm" and is_named and self._has_only(rb"-[rf]+") and b"f" in b"".join(self._options)
+
+    def ensures_folder(self, path: bytes) -> bool:
+        """Whether it is `mkdir -p` for a folder of this name."""
+        is_named = any(posixpath.basename(path) in word.split(b"/") for word in self.arguments)
+        return self.name == b"mkdir" and self._options in ([b"-p"], [b"--parents"]) and is_named
+
+    def may_use(self, device_path: bytes) -> bool:
+        """Whether a path outside the view is no input to it."""
+        is_tool = self.is_shell or self.is_text_tool or self.name in _TIMELESS_OPTIONS
+        path = posixpath.normpath(device_path)
+        is_sizing = self.name in (b"sort", b"nproc") and device_path not in self.arguments
+        return bool(_STREAMS.fullmatch(path) or ((is_sizing or not is_tool) and _PLATFORM.fullmatch(path)))

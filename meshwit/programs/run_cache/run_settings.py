@@ -1,0 +1,52 @@
+"""Which variables and settings are part of a run's identity. Core."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from meshwit.programs.run_cache.cached_runs import SettingsDigest, digest_of
+from meshwit.workspace.paths import display_path
+
+_OF_SESSION: Final = re.compile(
+    rb"_|OLDPWD|SHLVL|HOSTNAME|(WAYLAND_)?DISPLAY|WINDOWID|XAUTHORITY|INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|"
+    rb"MANAGERPID|SESSION_MANAGER|DESKTOP_STARTUP_ID|TERM_SESSION_ID|TMUX(_PANE)?|STY|GPG_(TTY|AGENT_INFO)|WSL_INTEROP|"
+    rb"SSH_(AGENT_PID|AUTH_SOCK|CLIENT|CONNECTION|TTY)|WT_SESSION|XDG_(VTNR|SEAT|ACTIVATION_TOKEN)|"
+    rb"(ALACRITTY|ATUIN|DBUS|GNOME_TERMINAL|KITTY|KONSOLE|MESHWIT|STARSHIP|VSCODE|WEZTERM|XDG_SESSION|ZELLIJ)_\w+"
+)
+"""They differ between two terminals of one user."""
+_NAME: Final = re.compile(rb"[A-Z][A-Z0-9_]{2,}")
+
+
+def find_session_names(code: bytes) -> frozenset[bytes]:
+    """The variables of a session that a script or a binary names."""
+    return frozenset(filter(_OF_SESSION.fullmatch, set(_NAME.findall(code))))
+
+
+class RunSettings:
+    """The variables of a run, and `others` by their descriptions."""
+
+    def __init__(self, variables: Mapping[bytes, bytes], others: Mapping[bytes, object]) -> None:
+        self._variables, self._others = variables, others
+        self._digests: dict[frozenset[bytes], SettingsDigest] = {}
+
+    def summarize(self, session_names: frozenset[bytes]) -> SettingsDigest:
+        """What an entry stores."""
+        if session_names not in self._digests:
+            counted = dict(self._others) | {
+                b"the variable " + name: value
+                for name, value in self._variables.items()
+                if name in session_names or not _OF_SESSION.fullmatch(name)
+            }
+            tags = {name: digest_of((name, value))[0] for name, value in counted.items()}
+            self._digests[session_names] = SettingsDigest(digest_of(sorted(counted.items())), tags, session_names)
+        return self._digests[session_names]
+
+    def find_change(self, earlier: SettingsDigest) -> str:
+        """How they differ from those of an entry; empty if they do not."""
+        now = self.summarize(earlier.session_names)
+        if now.digest == earlier.digest:
+            return ""
+        name = min((name for name, _ in now.tags.items() ^ earlier.tags.items()), default=b"a variable")
+        return f"{display_path(name)} has changed"

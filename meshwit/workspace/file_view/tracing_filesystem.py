@@ -1,0 +1,264 @@
+"""A view that collects the `InputTrace` of each task.
+
+The kernel keeps only pages between tasks. Within a task it caches no attributes, no absent names, and no names of the
+user's files, so each test for a file and each `stat` is a request. Mount points are not cached either: their lookups
+reveal the use of `/proc`, `/sys` and `/dev`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+import sys
+from typing import TYPE_CHECKING, Final
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+from meshwit.system.mounting import waiting_threads
+from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS
+from meshwit.system.mounting.fuse import NodeAttributes, OpenedFile
+from meshwit.workspace.file_view.filesystem import ENTRY_S, ViewFilesystem
+from meshwit.workspace.file_view.nodes import ViewNode
+from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
+from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
+from meshwit.workspace.file_view.write_layer import refuse
+from meshwit.workspace.input_trace import FirstWrite, InputTrace, TracedListing, TracedPath, TracedProgram
+from meshwit.workspace.observations import FileStatus, ViewFaultKind
+from meshwit.workspace.paths import display_path
+
+LOOKUPS_MAX: Final = 32
+"""Of one path. After more, the run counts as having tested for it."""
+TRACE_BYTES_MAX: Final = 30 * 10**6
+"""A trace must fit into the reply."""
+NOT_TRACED: Final = "was not traced"
+_PATH_BYTES: Final = 150
+
+
+class TracingFilesystem(ViewFilesystem):
+    """Call `begin_trace` before the first request, and before each task."""
+
+    def begin_trace(self, obstacle: str = "") -> None:
+        """Forget the earlier task. With an `obstacle`, no process is inspected."""
+        self._trace, self._trace_bytes = InputTrace(obstacle=obstacle), 0
+        self._programs: dict[TracedProgram, int] = {}
+        self._subjects: dict[ViewNode, TracedPath] = {}
+        self._looked_up: dict[int, ViewNode] = {}
+        self._layer.system_paths.clear()
+        self._layer.on_listing = self._note_listing
+
+    def take_trace(self) -> InputTrace:
+        """The trace of the task that has ended."""
+        trace = self._trace
+        trace.programs = list(self._programs)
+        self.begin_trace(NOT_TRACED)
+        return InputTrace(obstacle=trace.obstacle) if trace.obstacle else trace
+
+    # --- bookkeeping -----------------------------------------------------------------------------------------------
+
+    def _give_up(self, obstacle: str) -> None:
+        self._trace.obstacle = self._trace.obstacle or obstacle
+
+    def _grow(self, size: int) -> None:
+        self._trace_bytes += size
+        if self._trace_bytes > TRACE_BYTES_MAX:
+            self._give_up("used too many files and programs")
+
+    def _identify_program(self) -> int:
+        if self._trace.obstacle:
+            return 0
+        try:
+            executable = waiting_threads.read_executable(self.thread)
+            program = TracedProgram(executable, waiting_threads.read_arguments(self.thread))
+        except OSError:
+            self._give_up("ran a program that cannot be inspected")
+            return 0
+        if program not in self._programs:
+            self._programs[program] = len(self._programs)
+            self._grow(_PATH_BYTES + len(program.arguments))
+        return self._programs[program]
+
+    def _note_path(self, path: bytes, status: FileStatus | None) -> TracedPath:
+        if (traced := self._trace.paths.get(path)) is None:
+            traced = self._trace.paths[path] = TracedPath(status)
+            self._grow(_PATH_BYTES + len(path))
+        elif (status and status.version) != (traced.status and traced.status.version):
+            self._give_up(f"used {display_path(path)}, which changed meanwhile")
+        return traced
+
+    def _find_subject(self, node: ViewNode) -> TracedPath:
+        """The path whose earlier state shows in a node. If there is none, the result is not part of the trace."""
+        if node not in self._subjects:
+            is_callers = node.origin and node.status and not self._layer.is_stand_in(node)
+            self._subjects[node] = self._note_path(node.origin, node.status) if is_callers else TracedPath()
+        return self._subjects[node]
+
+    def _find_named(self, folder: ViewNode, name: bytes) -> TracedPath:
+        return self._trace.paths.get(join_path(self._layer.locate(folder), name)) or TracedPath()
+
+    def _note_write(self, traced: TracedPath, write: FirstWrite) -> None:
+        if traced.write is FirstWrite.NONE:
+            traced.write, traced.writer = write, self._identify_program()
+
+    # --- names -----------------------------------------------------------------------------------------------------
+
+    def lookup(self, folder: int, name: bytes) -> NodeAttributes:
+        """See `FuseFilesystem`."""
+        parent = self._nodes[folder]
+        self._check_mount(parent)
+        self._looked_up.pop(self.thread, None)
+        try:
+            if (found := super().lookup(folder, name)) is None:
+                raise refuse(errno.ENOENT)
+        except OSError as reason:
+            self._note_lookup(parent, name, None if reason.errno == errno.ENOENT else FileStatus(0))
+            raise
+        node = self._looked_up[self.thread] = self._nodes[found.node]
+        if node.origin in self._layer.rules.mount_points:
+            self._note_device_path(node)
+        elif not self._layer.is_stand_in(node):
+            self._note_lookup(parent, name, node.status)
+        return found
+
+    def _check_mount(self, folder: ViewNode) -> None:
+        """Some kernels detach a mount if a process is killed while it looks up the mount point."""
+        if folder.origin in KERNEL_FOLDERS and self._trace.obstacle != NOT_TRACED:
+            raise ViewFaultError(ViewFaultKind.SERVING, f"lost {display_path(folder.origin)} in its view")
+
+    def _note_lookup(self, folder: ViewNode, name: bytes, status: FileStatus | None) -> None:
+        path = join_path(self._layer.locate(folder), name)
+        if name in folder.children or path in self._layer.rules.hidden or folder.origin == MEMORY_PROBE:
+            return
+        if not folder.origin and path in self._trace.paths:  # the task has made the folder
+            status = self._trace.paths[path].status
+        traced = self._note_path(path, status)
+        if folder.is_system or len(traced.lookups) >= LOOKUPS_MAX:
+            traced.is_needed |= not (status and stat.S_ISDIR(status.mode))
+        elif traced.write is FirstWrite.NONE:
+            traced.lookups.append(self._identify_program())
+
+    def _note_device_path(self, node: ViewNode) -> None:
+        if self._trace.obstacle or node.origin.startswith(DRIVER_FOLDER):
+            return
+        path = node.origin
+        try:
+            path = waiting_threads.read_path_argument(self.thread) if path in KERNEL_FOLDERS else path
+        except OSError:
+            self._give_up(f"used a path in {display_path(path)} that cannot be identified")
+        if node.origin in KERNEL_FOLDERS and not path.startswith(KERNEL_FOLDERS):
+            self._give_up(f"reached {display_path(node.origin)} through {display_path(path)}")
+        path = (path + b"/").replace(b"/proc/%d/" % self.thread, b"/proc/self/")[:-1]
+        if (use := (self._identify_program(), path)) not in self._trace.device_paths:
+            self._trace.device_paths.add(use)
+            self._grow(len(path))
+
+    def _enter(self, folder: ViewNode, name: bytes, node: ViewNode) -> NodeAttributes:
+        node.lookups += 1
+        self._nodes[node.number] = node
+        if node.is_mounted:
+            self.entry_s = 0
+        else:
+            self.entry_s = ENTRY_S if node.is_folder or stat.S_ISLNK(node.mode) else 0
+            self.cached_names[folder, name] = node
+        return self._describe(node, is_watched=True)
+
+    def _make(self, folder: ViewNode, name: bytes, mode: int, target: bytes = b"") -> ViewNode:
+        node, traced = super()._make(folder, name, mode, target), self._find_named(folder, name)
+        if traced.status is None and traced.write is FirstWrite.NONE:
+            self._subjects[node], traced.creation_mode = traced, stat.S_IMODE(node.mode)
+        return node
+
+    def _depend_on_absence(self, folder: ViewNode, name: bytes) -> None:
+        super()._depend_on_absence(folder, name)
+        self._note_write(self._find_named(folder, name), FirstWrite.EXCLUSIVE)
+
+    def link(self, node: int, folder: int, name: bytes) -> NodeAttributes:
+        """See `FuseFilesystem`."""
+        self._find_subject(self._nodes[node]).is_read = True
+        return super().link(node, folder, name)
+
+    def _remove(self, folder: ViewNode, name: bytes, node: ViewNode) -> None:
+        self._note_departure(node)
+        super()._remove(folder, name, node)
+        self._note_write(self._find_named(folder, name), FirstWrite.REMOVED)
+
+    def rename(self, folder: int, name: bytes, new_folder: int, new_name: bytes, flags: int) -> None:
+        """See `FuseFilesystem`."""
+        source, target = (
+            self._find_named(self._nodes[folder], name),
+            self._find_named(self._nodes[new_folder], new_name),
+        )
+        self._note_departure(self._find(self._nodes[folder], name))
+        source.is_needed, is_first = True, target.write is FirstWrite.NONE
+        super().rename(folder, name, new_folder, new_name, flags)
+        if is_first and not flags:
+            target.write, target.writer = FirstWrite.RENAMED_OVER, self._identify_program()
+
+    def _note_departure(self, node: ViewNode) -> None:
+        traced = self._find_subject(node)
+        if node.is_folder:
+            traced.is_needed = True
+            self._trace.has_moved_folders |= bool(node.origin or node.children)
+
+    # --- attributes ------------------------------------------------------------------------------------------------
+
+    def _describe(self, node: ViewNode, *, is_watched: bool) -> NodeAttributes:
+        return super()._describe(node, is_watched=True)
+
+    def examine(self, node: int) -> NodeAttributes:
+        """See `FuseFilesystem`. A `stat` by name directly follows its lookup."""
+        found, program = self._nodes[node], self._identify_program()
+        examiners = self._find_subject(found).examiners
+        is_named = self._looked_up.pop(self.thread, None) is found or not stat.S_ISREG(found.mode)
+        examiners[program] = is_named or examiners.get(program, False)
+        return super().examine(node)
+
+    def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
+        """See `FuseFilesystem`."""
+        found = self._nodes[node]
+        self._find_subject(found).is_needed |= not found.content
+        return super().change(node, mode, size, modified_ns)
+
+    def _resize(self, node: ViewNode, size: int) -> None:
+        traced = self._find_subject(node)
+        super()._resize(node, size)
+        if size:
+            traced.is_read = True
+            return
+        if traced.write in (FirstWrite.OPENED, FirstWrite.APPENDED):
+            traced.write = FirstWrite.TRUNCATED
+        self._subjects[node] = TracedPath()
+
+    # --- files and folders -----------------------------------------------------------------------------------------
+
+    def _add_handle(self, node: ViewNode, flags: int) -> OpenedFile:
+        traced, access = self._find_subject(node), flags & os.O_ACCMODE
+        self._looked_up.pop(self.thread, None)
+        if access != os.O_RDONLY and traced.write is FirstWrite.NONE:
+            self._note_write(traced, FirstWrite.APPENDED if flags & os.O_APPEND else FirstWrite.OPENED)
+            if traced.status and not self._trace.obstacle:
+                with contextlib.suppress(OSError):
+                    traced.creation_mode = waiting_threads.read_creation_mode(self.thread)
+        elif access != os.O_RDONLY and not flags & os.O_TRUNC:
+            traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
+        traced.is_read |= access != os.O_WRONLY and not flags & os.O_TRUNC
+        return super()._add_handle(node, flags)
+
+    def list_folder(self, handle: int, offset: int, size: int) -> bytes:
+        """See `FuseFilesystem`."""
+        self._find_subject(self._folders[handle].node).is_needed = True
+        return super().list_folder(handle, offset, size)
+
+    def _note_listing(self, folder: ViewNode, found: FolderNames) -> None:
+        self._find_subject(folder).is_needed = True
+        listing = TracedListing(
+            path=folder.origin,
+            program=self._identify_program(),
+            names=found.names,
+            types=found.types,
+            changed_ns=found.changed_ns,
+        )
+        if listing not in self._trace.listings:
+            self._trace.listings.add(listing)
+            self._grow(len(found.names))

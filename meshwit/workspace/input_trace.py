@@ -1,0 +1,82 @@
+"""Everything that a run in a view has learned about the caller's files, for the run cache.
+
+`observations` omits what cannot matter within one job. A trace omits nothing, and names the program behind each access.
+Programs are positions in `InputTrace.programs`.
+"""
+
+from __future__ import annotations
+
+import enum
+
+import msgspec
+
+from meshwit.workspace.observations import FileStatus
+
+
+class FirstWrite(enum.IntEnum):
+    """How a run began to change a path."""
+
+    NONE = 0
+    OPENED = 1
+    """For writing, with the earlier content left in place."""
+    APPENDED = 2
+    TRUNCATED = 3
+    EXCLUSIVE = 4
+    """It was created in a way that fails if the name is taken."""
+    REMOVED = 5
+    RENAMED_OVER = 6
+
+
+class TracedProgram(msgspec.Struct, frozen=True, array_like=True):
+    """A binary, and its arguments with a null byte after each."""
+
+    executable: bytes
+    arguments: bytes
+
+
+class TracedPath(msgspec.Struct, omit_defaults=True):
+    """The uses of what the caller had at one path.
+
+    Attributes:
+        status: None if it was absent. The mode is 0 if the lookup was refused.
+        is_needed: its presence or absence mattered, whatever the run did to it afterwards.
+        lookups: the programs of the first ones, until it was written.
+        examiners: the programs that saw its status, and whether each asked by name rather than for an open file.
+        creation_mode: the permissions that the write gives, or would give, a new file.
+    """
+
+    status: FileStatus | None = None
+    is_read: bool = False
+    is_needed: bool = False
+    lookups: list[int] = []
+    examiners: dict[int, bool] = {}
+    write: FirstWrite = FirstWrite.NONE
+    writer: int = 0
+    creation_mode: int | None = None
+
+
+class TracedListing(msgspec.Struct, frozen=True, array_like=True):
+    """One listing of a folder; see `FolderNames`."""
+
+    path: bytes
+    program: int
+    names: bytes
+    types: bytes
+    changed_ns: int
+
+
+class InputTrace(msgspec.Struct, omit_defaults=True):
+    """The trace of one run.
+
+    Attributes:
+        device_paths: the paths outside the view that programs have named, such as those in `/proc`.
+        has_moved_folders: it has moved or removed a folder, so one path may have meant several things.
+        obstacle: why the trace is incomplete; it completes "it ...".
+    """
+
+    programs: list[TracedProgram] = []
+    paths: dict[bytes, TracedPath] = {}
+    listings: set[TracedListing] = set()
+    device_paths: set[tuple[int, bytes]] = set()
+    has_moved_folders: bool = False
+    obstacle: str = ""

@@ -1,0 +1,292 @@
+"""`--cache` gives the result of running again, and skips the run where it can."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from meshwit.programs.run_cache.cached_runs import decode_run
+from tests.file_view.user_hosts import desk_of
+from tests.pipelines.cached_cases import NATIVE, PYTHON, CaseBatch
+
+long = pytest.mark.long
+needs_tools = pytest.mark.skipif(not all(map(shutil.which, ("gcc", "make", "perl"))), reason="needs gcc, make and perl")
+AWAY = "--requires 'not home'"
+MARK = "od -An -N8 -tx8 /dev/urandom"
+"""Prints the same only if it is restored."""
+IGNORE_TIMES = [
+    "cat in > out",
+    "sort in -o out",
+    "cp in out",
+    "wc -l < link | tee out",
+    "sed s/a/b/ in > part && mv part out",
+    "rm -f out; grep -c a in > out",
+    "mkdir -p made/deep; awk 1 in > made/deep/out",
+    "cat in >> log",
+    "cat in > out; chmod +x out",
+    "sha256sum d/*.txt folder/sub/2* oth* > out",
+    "find d -name '*.txt' | sort; ls d",
+    "[ -e flag ] && echo flag; [ -x in ] && echo runs; [ -s other ] && echo full; readlink link",
+    "PATH=early:bin:$PATH tool in > out",
+    "gzip -nc in > out",
+    "perl -ne 'print uc' in > out",
+    "echo 'int x;' | gcc -xc -c -o out -",
+    f"{PYTHON} main.py",
+    f"{NATIVE} > out",
+]
+OTHERS = [
+    "[ in -nt other ] && echo newer || echo older",
+    "env test in -ot other; echo $?",
+    "ls -l --full-time in d/sub/2.txt | cut -d' ' -f1,5-; ls -t in other",
+    "stat -c '%Y %a %s' in; date -r other",
+    "stat -c %Y d/sub",
+    "find in other -newer d/sub/2.txt",
+    "tar --sort=name --numeric-owner -cf out in d",
+    "gzip -c < in > out",
+    "cp -p in out",
+    "cp -u in other",
+    "cp -n in out; true",
+    "echo 'other: in; @echo outdated' | make -f -",
+    "~/built/age < in",
+    "perl -e 'print((stat q(in))[9])'",
+    f"""{PYTHON} -c 'import os; print(os.fstat(os.open("in", 0))[8])'""",
+    f"""{PYTHON} -c 'import os; print(sorted(os.listdir()), open("words.py").read())'""",
+    f"""{PYTHON} -c 'f = open("log", "a"); print(f.tell(), file=f)'""",
+    "[ -e out ] || cat in > out",
+    "[ -w out ] && echo there; cat in > out",
+    "cp out backup; cat in > out",
+    "set -C; cat in > out; echo $?",
+    "[ -s log ] || echo header >> log; cat in >> log",
+    "echo line >> log; wc -l < log",
+    "printf X | dd of=out conv=notrunc status=none",
+    "dd if=in of=out conv=nocreat status=none; true",
+    "truncate -s 3 out",
+    "mkdir made && echo new; cat in > made/out",
+    "mkdir -p made; ls made; cat in > made/out",
+    "mkdir -p made; cat made/out; cat in > made/out",
+    "rm out; echo $?; cat in > out",
+    "rm -rf made; cp -r d made",
+    "mv other moved; cat moved; true",
+    "mv d e; cat e/1.txt; mv e d",
+    "sed -i s/b/c/ in",
+    "chmod 600 other; ln -sf in out",
+    "echo *",
+]
+EDITS = [
+    *[":"] * 4,
+    "echo {n} > in",
+    "printf 'b\\na\\n' > in",
+    "cp -p in was; tr ab0-8 ba1-9 < was > in; touch -r was in; rm was",
+    "touch -d @1600000{n} in",
+    "touch -d @1600000{n} other d/sub",
+    "chmod {mode} in",
+    ": > other",
+    "echo {n} > other",
+    "echo {n} > out",
+    "chmod {mode} out",
+    "rm -f out; ln -s other out",
+    "rm -rf out log made moved",
+    "echo {n} > log",
+    "mkdir -p made; echo {n} > made/out",
+    "rm flag || touch flag",
+    "ln -sfn other link",
+    "echo {n} > d/{n}.txt",
+    "echo {n} > d/1.txt",
+    "rm d/1.txt",
+    "sed -i 's/tool [0-9]*/tool {n}/' bin/tool",
+    "sed -i 's/f\"[0-9]*/f\"{n}/' main.py",
+    "echo WORD={n} > lib/words.sh; : tool",
+    "echo 'WORD = {n}' > words.py; : main.py",
+    "rm extra.py || touch extra.py; : main.py",
+    "cp ~/built/libword$(({n} % 2 + 1)).so lib/libword.so; : native",
+    "rm early/tool || cp /bin/echo early/tool",
+]
+NAMES = re.compile(r"\b(?:in|other|out|log|made|flag|link|d|tool|main|native)\b")
+
+
+@pytest.fixture(scope="module")
+def desk():
+    with desk_of(2) as made:
+        yield made
+
+
+@pytest.fixture
+def shell(desk, request):
+    return desk.shell(f"job{id(request)}", "meshwit each --cache")
+
+
+def explain(shell, messages):
+    job = re.search(r"meshwit (?:explain|undo) (\w+)", messages)
+    return shell(f"meshwit explain {job[1]}").stdout if job else messages
+
+
+def compare_with_shell(desk, seed, commands, rounds):
+    """Most edits concern a file that the command names."""
+    chance, batch, hits = random.Random(seed), CaseBatch(desk, f"seed{seed}", commands), 0
+    batch.run()
+    for number in range(rounds):
+        edits = []
+        for command in commands:
+            related = [edit for edit in EDITS if set(NAMES.findall(edit)) & set(NAMES.findall(command))]
+            edit = chance.choice(related if related and chance.random() < 0.7 else EDITS)
+            edits.append(edit.format(n=chance.randrange(100, 1000), mode=chance.choice((600, 644, 755))))
+        batch.edit(edits)
+        hits += sum(batch.run(chance.choice(("", AWAY, "--here")), colour="blue" if number == 6 else "red"))
+    print(f"{hits} of {len(commands) * rounds} cases were restored")
+    return hits
+
+
+@needs_tools
+def test_a_few_edits_give_no_stale_result(desk):
+    assert compare_with_shell(desk, 100, IGNORE_TIMES[::3] + OTHERS[::9], rounds=1)
+
+
+@long
+@needs_tools
+@pytest.mark.parametrize("seed", range(2))
+def test_a_thousand_edits_give_no_stale_result(desk, seed):
+    scripted = [command for command in IGNORE_TIMES if re.search("tool|main|native", command)]
+    assert compare_with_shell(desk, seed, IGNORE_TIMES + OTHERS + 2 * scripted, rounds=10) > 60
+
+
+@long
+@needs_tools
+@pytest.mark.parametrize("place", ["--here", AWAY])
+def test_times_and_earlier_outputs_cause_no_miss(desk, place):
+    batch = CaseBatch(desk, f"hits{len(place)}", IGNORE_TIMES)
+    assert not any(batch.run(place))
+    for edit in ("touch in other *.py d d/*.txt bin/* lib/*", "echo stale > out", "rm -rf out log made"):
+        batch.edit([edit] * len(IGNORE_TIMES))
+        assert all(batch.run()), edit + explain(batch.shell, batch.messages)
+
+
+@long
+@needs_tools
+def test_programs_that_use_times_or_outputs_notice_them(desk):
+    batch = CaseBatch(desk, "times", OTHERS)
+    for edit in (":", "rm -rf out log made; touch -d @1600000500 in d/sub", ":", "touch -d @1600000900 other"):
+        batch.edit([edit] * len(OTHERS))
+        batch.run()
+
+
+def test_a_miss_is_explained_and_a_restore_is_undone(shell):
+    line = f"each -k '{MARK}; cat {{}} > {{}}.out' ::: a b"
+    first = shell(f"echo 1 > a; echo 2 > b; {line}").stdout.split()
+    done = shell(f"touch a; echo 3 > b; echo mine > a.out; {line}")
+    assert [old == new for old, new in zip(first, done.stdout.split(), strict=True)] == [True, False]
+    assert shell.files()["a.out"] == b"1\n"
+    assert "item 2 missed the cache: b has changed" in explain(shell, done.stderr)
+    assert shell(re.search(r"meshwit undo \w+", done.stderr)[0] + "; cat a.out").stdout.endswith("mine\n")
+
+
+def list_stored(desk, store):
+    return [path for path in desk.caller.folder.rglob(f"{store}/**/*") if path.is_file()]
+
+
+@long
+def test_variables_and_stdin_count_but_are_not_stored(shell, desk):
+    def run(variables, stdin="x"):
+        return shell(f"export {variables}; echo {stdin} | each --pipe '{MARK}; cat; . ./script'")
+
+    shell("echo 'echo $TMUX_PANE' > script")
+    first = run("TOKEN=swordfish WINDOWID=1").stdout
+    assert run("TOKEN=swordfish WINDOWID=2").stdout == first
+    assert first not in (run("TOKEN=swordfish", "y").stdout, run("TOKEN=swordfish TMUX_PANE=1").stdout)
+    assert "the variable TOKEN has changed" in explain(shell, run("TOKEN=other TMUX_PANE=1").stderr)
+    for path in list_stored(desk, "runs"):
+        assert not path.stat().st_mode & 0o077
+        assert path.parent.name == "digests" or "swordfish" not in repr(decode_run(path.read_bytes()))
+
+
+@long
+def test_damaged_and_evicted_entries_are_misses(shell, desk):
+    def damage(store):
+        for path in list_stored(desk, store):
+            path.write_bytes(path.read_bytes()[:-1] + b"?")
+
+    line = f"rm -f out; each --here '{MARK}; seq {{}} > out' ::: 200000 && seq 200000 | cmp - out"
+    marks = [shell(line).stdout]
+    for lose in (
+        lambda: damage("runs"),
+        lambda: damage("blobs"),
+        lambda: [path.unlink() for path in list_stored(desk, "blobs")],
+        lambda: shell("meshwit cache prune --all"),
+    ):
+        lose()
+        marks.append(shell(line).stdout)
+        assert shell(line).stdout == marks[-1]
+    assert len(set(marks)) == len(marks)
+
+
+@long
+def test_runs_with_unseen_inputs_are_not_cached(shell):
+    scripts = ["exit 1", "cat /proc/uptime", "cat clock", "cd /proc; cat uptime", "ls /dev/shm", "hostname"]
+    for number, script in enumerate(scripts):
+        (shell.folder / f"{number}.sh").write_text(script)
+    shell("ln -s /proc/uptime clock; mkdir ../data")
+    for line in (
+        "each --json sh ::: *.sh",
+        "each --json --local ../data echo ::: 1",
+        "MESHWIT_FILE_VIEW=off each --json echo ::: 2",
+    ):
+        done = shell(f"{line}; {line}", code=None)
+        assert "cache" not in {json.loads(run)["device"] for run in done.stdout.splitlines()}
+        assert "could not be cached" in done.stderr
+
+
+@long
+def test_a_change_to_the_system_is_seen_at_once(shell):
+    with tempfile.TemporaryDirectory(dir="/usr/lib") as name:
+        (folder := Path(name)).chmod(0o755)
+        line = f"each {AWAY} -j1 'cat {folder}/a {folder}/b*; : {{}}' ::: 1 2 3"
+        for file, text, expected in (("c", "", ""), ("a", "1", "1"), ("a", "2", "2"), ("b1", "3", "23")):
+            (folder / file).write_text(text)
+            assert shell(line).stdout == 3 * expected
+        assert "3 on cache" in shell(line).stderr
+
+
+@long
+def test_an_input_that_changes_during_a_run_leaves_no_stale_entry(shell):
+    line = "each --here --lb 'cat {} > out; echo read; sleep 1' ::: in"
+    shell(f"echo 1 > in; {line} | (read; echo 2 > in; cat)")
+    assert shell(f"for n in 2 1; do echo $n > in; {line} > /dev/null; cat out; done").stdout == "2\n1\n"
+
+
+@long
+def test_restored_runs_that_share_a_file_stay_serial(shell):
+    line = "echo 0 > n; each 'echo $(($(cat n) + {})) > n' ::: 1 1 1 2 2; cat n"
+    assert [shell(line).stdout for _ in range(3)] == ["7\n"] * 3
+
+
+COMMAND = f"({MARK}; cat {{}}; printenv COLOUR) > {{}}.out"
+CALLERS = {
+    "python": f"""python -c 'import meshwit; meshwit.each("{COMMAND}", ["a", "b"], cache=True)'""",
+    "python-detached": f"""python -c 'import meshwit as m
+m.each("{COMMAND}", ["a", "b"], cache=True, detach=True).result()'""",
+    "detached": f"meshwit wait $(each --detach '{COMMAND}' ::: a b)",
+    "call": "meshwit run call.wit",
+    "grid": "meshwit run grid.wit",
+    "grid-here": "meshwit run --here grid.wit",
+}
+
+
+@long
+@pytest.mark.parametrize("caller", CALLERS)
+def test_every_caller_uses_the_cache(shell, caller):
+    def run(edit):
+        shell(f"export COLOUR=red; rm -f *.out; {edit}; {CALLERS[caller]}")
+        return [shell.files()[name] for name in ("a.out", "b.out")]
+
+    call = f'Program.Run("{COMMAND}", %s, cache: true);'
+    grid = 'MapCollection:runs = Grid.ForEach(name in ["a", "b"]) => ' + call % "name"
+    for name, body in (("call", call % '"a"' + call % '"b"'), ("grid", grid)):
+        (shell.folder / f"{name}.wit").write_text(f"Job:Main() {{ {body} }}")
+    first, second = run("echo 1 > a; echo 2 > b"), run("echo 3 > b")
+    assert second[0] == first[0] and second[1].endswith(b"\n3\nred\n")
+    assert run("COLOUR=blue")[0].endswith(b"\n1\nblue\n")

@@ -1,0 +1,40 @@
+"""The devices of one person share the run cache, and nobody else does."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshwit.files.blob_store import BlobStore
+from meshwit.programs.execution import execute
+from meshwit.programs.messages import CacheQuery, RunRequest, pack
+from meshwit.programs.run_host import RunHost
+from tests.file_view.user_hosts import adopt, require_views
+from tests.mesh.devices import devices, open_mesh
+from tests.programs.hosts import Shell
+
+
+@pytest.mark.long
+def test_only_own_devices_share_results(tmp_path):
+    require_views()
+    with devices(2, tmp_path) as (_, made):
+        for device in made:
+            device.variables |= {
+                "MESHWIT_FILE_VIEW": "on",
+                "MESHWIT_CACHE": str(device.folder / "cache"),
+                "XDG_CACHE_HOME": "",
+            }
+        open_mesh(made)
+        first, second = (Shell(tmp_path / "work", device, "meshwit each --cache --requires home") for device in made)
+        command = "od -An -N8 -tx8 /dev/urandom; seq $(cat {}) > out"
+        line = f"rm -f *; echo %d > in; each '{command}' ::: in && seq $(cat in) | cmp - out"
+        assert first(line % 1).stdout != second(line % 1).stdout
+        adopt(*made)
+        assert first(line % 200_000).stdout == second(line % 200_000).stdout
+        assert "1 run missed the cache" in second(line % 200_001).stderr
+
+
+@pytest.mark.parametrize(("scope", "is_own"), [("0" * 32, False), ("..", True)])
+def test_attack_query_for_cached_runs_is_refused(tmp_path, scope, is_own):
+    host = RunHost("d", BlobStore(tmp_path), tmp_path, is_home=False, variables={}, is_own=is_own)
+    with pytest.raises(ValueError if is_own else PermissionError):
+        execute(pack(RunRequest(b"", cache_query=CacheQuery(scope)), (), host.store), host)
