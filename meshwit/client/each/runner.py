@@ -250,7 +250,8 @@ class Runner:
             )
             prepared = self._settlement.look_up(prepared, self._streams.variables, self._streams)
             if prepared.restored:
-                (future := Future()).set_result(prepared.restored)
+                future = Future()
+                future.set_result(prepared.restored)
                 self._events.put((one._replace(prepared=prepared, stream=None), future))
                 return
             self.notices.announce_in_place(run.number, prepared)

@@ -39,7 +39,9 @@ class JobCache:
         self._settings: dict[bytes, RunSettings] = {}
 
     def _make_key(self, request: RunRequest) -> str:
-        return f"{self._scope}/{digest_of((request.command, request.stdin))[:_NAME_BYTES].hex()}"
+        terms = request.attachment
+        streams = terms and (terms.streams_input, terms.merges_output)
+        return f"{self._scope}/{digest_of((request.command, request.stdin, streams))[:_NAME_BYTES].hex()}"
 
     def _find_settings(self, request: RunRequest) -> RunSettings:
         assert request.view is not None
@@ -129,7 +131,13 @@ class JobCache:
                 settings=self._find_settings(request).summarize(found.code.list_session_names()),
                 paths=found.list_paths(),
                 listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
-                reply=RunReply(seconds=reply.seconds, stdout=reply.stdout, stderr=reply.stderr, changes=found.changes),
+                reply=RunReply(
+                    seconds=reply.seconds,
+                    stdout=reply.stdout,
+                    stderr=reply.stderr,
+                    changes=found.changes,
+                    stdin_used=reply.stdin_used,
+                ),
             )
         except ViewFaultError as error:
             return str(error)
@@ -150,6 +158,8 @@ def store_run(run: CachedRun) -> str:
 def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
     if reply.failure or reply.left_processes:
         return "failed" if reply.failure else "left processes running"
+    if request.attachment and request.attachment.streams_input and reply.stdin_used:
+        return "read input that was not known at its start"
     if request.local_paths:
         return "has local paths, whose use is not seen"
     if reply.inputs is None or reply.observations is None or reply.observations.fault:
