@@ -28,6 +28,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         starts_at_home: if it is scheduled, no other device may start it.
         manifest: the `FolderManifest`, if the job works on a folder and records its changes.
         may_expire: no device awaits the results, so they expire even if nobody has fetched them.
+        tasks_per_slot: see `Resources`.
     """
 
     kind: str
@@ -38,6 +39,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     starts_at_home: bool = False
     manifest: tuple[str, int] | None = None
     may_expire: bool = False
+    tasks_per_slot: int = 0
 
     @property
     def blobs(self) -> list[tuple[str, int]]:

@@ -37,6 +37,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
         gpus: GPUs that no other task gets meanwhile, unless `gpu_memory_bytes` is set.
         gpu_memory_bytes: the task takes this much of each of its GPUs, and shares them with other such tasks.
         named: names and amounts, sorted.
+        tasks_per_slot: this many programs may share a slot. A worker may allow fewer, and older ones allow one.
     """
 
     cores: int = 0
@@ -44,6 +45,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
     gpus: int = 0
     gpu_memory_bytes: int = 0
     named: tuple[tuple[str, int], ...] = ()
+    tasks_per_slot: int = 0
 
     def __post_init__(self) -> None:
         if min(self.cores, self.memory_bytes, self.gpus, self.gpu_memory_bytes, *dict(self.named).values()) < 0:

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from meshwit.bench.cores import usable_cores
-from meshwit.client.each.study_inputs import table_source
+from meshwit.client.each.expansion.study_inputs import table_source
 from meshwit.programs.studies import grid_values
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
@@ -56,7 +56,7 @@ def test_a_table_gives_its_cells_as_typed(tmp_path, data):
     ("line", "message"),
     [
         ("--sshlogin a echo ::: 1", "--sshlogin is not supported"),
-        ("echo '{= 1 =}' ::: 1", "Perl"),
+        ("echo '{= ( =}' ::: 1", "syntax error"),
         ("echo :::: gone", "gone: No such file"),
         ("--with gone echo ::: 1", "no file or folder gone"),
         ("--resume echo ::: 1", "--joblog"),

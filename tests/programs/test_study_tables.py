@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from meshwit.client.each.study_inputs import table_source
+from meshwit.client.each.expansion.study_inputs import table_source
 from meshwit.programs.templates import Inputs, Template
 
 

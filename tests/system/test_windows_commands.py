@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
+from meshwit.client.each.expansion.windows_paths import keep_backslashes
 from meshwit.client.each.inputs import spread_records
-from meshwit.client.each.windows_paths import keep_backslashes
 from meshwit.files.blob_store import BlobStore
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.process import run_process, shell_arguments

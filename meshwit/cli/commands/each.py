@@ -9,13 +9,15 @@ from typing import Annotated, Final
 import click
 import msgspec
 
+from meshwit.bench.cores import usable_cores
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
 from meshwit.cli.program_commands import unify_exit_codes
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each import detaching
-from meshwit.client.each.command_job import CommandInputs, CommandJob
+from meshwit.client.each.command_inputs import CommandInputs
+from meshwit.client.each.command_job import CommandJob
 from meshwit.client.each.commands import open_job_streams
 from meshwit.client.each.options import InputOptions, OutputOptions, parse_jobs
 from meshwit.client.each.printing import print_message
@@ -24,6 +26,7 @@ from meshwit.client.each.saved_commands import CommandFolder
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.borrowing_consent import confirm_borrowing, show_plan
 from meshwit.lazy import lazy_module
+from meshwit.model.durations import parse_duration
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.programs.halting import Halting
@@ -48,7 +51,7 @@ class EachCommand(DescribedCommand):
         while at < len(args) and args[at].startswith("-") and args[at] != "--":
             option = args[at]
             at += (
-                2 if option in valued or (re.fullmatch(r"-[kqruv0Xm]+.", option) and f"-{option[-1]}" in valued) else 1
+                2 if option in valued or (re.fullmatch(r"-[kqrtuv0Xm]+.", option) and f"-{option[-1]}" in valued) else 1
             )
             if option.partition("=")[0] in _WITH_ASSIGNMENTS and at < len(args) and re.match(r"[\w-]+=", args[at]):
                 args.insert(at, option.partition("=")[0])
@@ -65,10 +68,11 @@ class EachCommand(DescribedCommand):
     cls=EachCommand,
     no_args_is_help=True,
     headings={
-        "Inputs": "--arg-file --table --grid --link --null --delimiter --colsep --header --no-run-if-empty",
-        "Splitting stdin": "--pipe --block",
-        "Building the command": "-N -n -X -m -I --quote",
-        "Output": "--keep-order --tag --tagstring --linebuffer --ungroup -v --results --collect --out --json",
+        "Inputs": "--arg-file --table --grid --link --shuf",
+        "Format of inputs": "--null --delimiter --colsep --header --trim --no-run-if-empty",
+        "Splitting stdin or a file": "--pipe --pipepart --block --recstart --recend",
+        "Building the command": "-N -n -L -X -m -I --plus --quote",
+        "Output": "--keep-order --tag --tagstring --linebuffer --ungroup -v --verbose --results --collect --out --json",
         "Files and environment": "--with --local --env --in-place --cache --plan",
         "Failures": "--halt --joblog --resume --resume-failed --no-repeat --duplicates",
     },
@@ -76,8 +80,9 @@ class EachCommand(DescribedCommand):
 def each(
     arguments: Annotated[list[str] | None, Argument("COMMAND", "The command, then ::: VALUES or :::: FILES.")] = None,
     jobs: Annotated[
-        str, Option("--jobs", "-j", "-P", metavar="N", help="Maximum concurrent runs across all devices.")
+        str, Option("--jobs", "-j", "-P", metavar="N", help="Concurrent runs across all devices; may exceed the slots.")
     ] = "",
+    delay: Annotated[str, Option(metavar="TIME", help="Wait this long between the starts of runs.")] = "",
     keep_order: Annotated[bool, Option("--keep-order", "-k", help="Print the output in input order.")] = False,
     ungroup: Annotated[bool, Option("--ungroup", "-u", help="Print output immediately, even partial lines.")] = False,
     linebuffer: Annotated[
@@ -88,6 +93,7 @@ def each(
         str, Option("--tagstring", "--tag-string", metavar="TEXT", help="Prefix each line with TEXT.")
     ] = "",
     verbose: Annotated[bool, Option("-v", help="Print each command before its output.")] = False,
+    announce: Annotated[bool, Option("--verbose", "-t", help="Print each command to stderr as it starts.")] = False,
     dry_run: Annotated[bool, Option("--dry-run", "--dryrun", help="Print the commands and run nothing.")] = False,
     arg_file: Annotated[
         list[str] | None, Option("--arg-file", "-a", metavar="FILE", help="Read inputs from FILE.")
@@ -100,6 +106,8 @@ def each(
     colsep: Annotated[str, Option("--colsep", "-C", metavar="REGEX", help="Split inputs into columns.")] = "",
     header: Annotated[str, Option(metavar=":", help="The first input holds the column names.")] = "",
     skip_empty: Annotated[bool, Option("--no-run-if-empty", "-r", help="Skip blank inputs.")] = False,
+    trim: Annotated[str, Option(metavar="SIDES", help="Strip white space from inputs: l, r, lr, or n for none.")] = "",
+    shuffle: Annotated[bool, Option("--shuf", help="Take the inputs in random order.")] = False,
     group: Annotated[
         int | None, Option("-N", "--max-replace-args", min=0, metavar="N", help="N inputs per run.")
     ] = None,
@@ -107,14 +115,30 @@ def each(
         int | None,
         Option("-n", "--max-args", min=0, metavar="N", help="Like -N, without repeating the text around {}."),
     ] = None,
+    lines: Annotated[
+        int | None, Option("-L", min=0, metavar="N", help="N lines per run; with --pipe, per record.")
+    ] = None,
     fill: Annotated[bool, Option("-X", help="As many inputs per run as fit, divided among the slots.")] = False,
     many: Annotated[bool, Option("-m", help="Like -X, without repeating the text around {}.")] = False,
     marker: Annotated[str, Option("-I", metavar="TEXT", help="Use TEXT as the placeholder instead of {}.")] = "{}",
+    plus: Annotated[bool, Option("--plus", help="More placeholders, such as {..}, {+.}, {##} and {/a/b}.")] = False,
     quoted: Annotated[bool, Option("--quote", "-q", help="Take the words of the command literally.")] = False,
     pipe: Annotated[bool, Option("--pipe", help="Split stdin at line ends, and give each run one block.")] = False,
+    pipepart: Annotated[
+        bool, Option("--pipepart", "--pipe-part", help="Like --pipe, for the files after -a or ::::.")
+    ] = False,
     block: Annotated[
-        str, Option("--block", "--block-size", "--blocksize", metavar="SIZE", help="Block size for --pipe.")
-    ] = "1M",
+        str,
+        Option(
+            "--block",
+            "--block-size",
+            "--blocksize",
+            metavar="SIZE",
+            help="By default 1M. For --pipepart, -N is N blocks per slot; by default -10.",
+        ),
+    ] = "",
+    recstart: Annotated[str | None, Option(metavar="TEXT", help="Split only before TEXT.")] = None,
+    recend: Annotated[str | None, Option(metavar="TEXT", help="Split only after TEXT.")] = None,
     halt: Annotated[str, Option("--halt", "--halt-on-error", metavar="RULE", help="Stop early: now,fail=1.")] = "never",
     retries: Annotated[int, Option(min=0, metavar="N", help="Try a failing run N times in total.")] = 1,
     joblog: Annotated[str, Option(metavar="FILE", help="Log each finished run to FILE.")] = "",
@@ -157,9 +181,9 @@ def each(
       meshwit each --grid angle=0:20:5 --collect drag='Cd = (.+)' ./solve {angle}
 
     {} is the input, {.} drops its extension, {/} is its name, {//} its folder, {2} the second input, {#} the run's
-    number. Each run sees your files, privately. Its changes are applied when it ends, and `meshwit undo` reverses
-    them. A run that lacked a file or program is repeated. The exit code is the number of failed runs, up to 101, or
-    255 for another error.
+    number, {= s/a/b/ =} the input after a Perl expression. Each run sees your files, privately. Its changes are applied
+    when it ends, and `meshwit undo` reverses them. A run that lacked a file or program is repeated. The exit code is
+    the number of failed runs, up to 101, or 255 for another error.
     """
     background, resumed = detaching.detached_folder(), CommandFolder.find_resumed()
     if resumed:
@@ -179,7 +203,7 @@ def each(
                 return
         if header not in ("", ":"):
             raise ValueError("--header takes only `:`")
-        parse_jobs(jobs or "0", 1)
+        local_jobs, delay_s = parse_jobs(jobs or "0", usable_cores()), parse_duration(delay, "--delay")
         halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
         options = CommandOptions(
             include or (),
@@ -203,11 +227,18 @@ def each(
             skip_empty=skip_empty,
             group=max_args if group is None else group,
             fill=fill or many,
-            repeats_words=fill or group is not None,
+            repeats_words=fill or group is not None or (lines is not None and not many),
             marker=marker,
             quoted=quoted,
-            pipe=pipe,
+            pipe=pipe or pipepart,
             block=block,
+            pipepart=pipepart,
+            record_start=recstart,
+            record_end=recend,
+            lines=lines,
+            trim=trim,
+            shuffle=shuffle,
+            plus=plus,
         )
         given = CommandInputs(sources, resumed.load() if resumed else None)
         output = OutputOptions(
@@ -223,8 +254,9 @@ def each(
             ungroup=ungroup,
             linebuffer=linebuffer,
             as_json=as_json,
+            announces_starts=announce,
         )
-        job = CommandJob(given, output, jobs or "0", resumed)
+        job = CommandJob(given, output, jobs or "0", resumed, delay_s=delay_s)
         if plan:
             files, names = job.sent_names(options)
             besides = "the commands, their input and output, and the names of other files"
@@ -253,7 +285,7 @@ def each(
                 detaching.show_id(detaching.detach(), queue, as_json=as_json)
                 return
             print_message(f"keep this device on until the job ends: it cannot be sent ahead, since {outcome}")
-        with streams.use_local_processes():
+        with streams.use_local_processes(local_jobs):
             _begin(streams, queue, background, at_home=in_place)
             with Interrupts() as interrupts:
                 job.run(streams, options, retries, halting, lambda: interrupts.count > 0)

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import codecs
 import itertools
 import os
-import re
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
@@ -14,14 +11,15 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.bench.cores import usable_cores
-from meshwit.client.each import inputs
-from meshwit.client.each.commands import join_command, make_portable
+from meshwit.client.each.command_inputs import CommandInputs
+from meshwit.client.each.expansion.study_inputs import parse_named_values
 from meshwit.client.each.live_printing import LivePrinter
-from meshwit.client.each.options import InputOptions, OutputOptions, parse_block, parse_jobs
+from meshwit.client.each.options import OutputOptions, parse_jobs
 from meshwit.client.each.printing import (
     FAILURES_SHOWN,
     JsonPrinter,
     RunPrinter,
+    StartPrinter,
     describe,
     print_message,
     summarize_runs,
@@ -31,8 +29,8 @@ from meshwit.client.each.run_recorder import RecordFiles, RunRecorder
 from meshwit.client.each.run_records import GrowingTable, Study
 from meshwit.client.each.run_streams import RunStreams
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
-from meshwit.client.each.saved_commands import CommandFolder, SavedCommand
-from meshwit.client.each.study_inputs import grid_sources, parse_named_values, table_source
+from meshwit.client.each.saved_commands import CommandFolder
+from meshwit.client.each.start_delay import StartDelay
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.client.streams import Stream
 from meshwit.files.blob_store import BlobStore, user_folder
@@ -49,85 +47,28 @@ PIPED_RUNS_MAX: Final = 100_000
 """An attached job reads a pipe this far ahead, so that it can be resumed."""
 
 
-class CommandInputs:
-    """The command and its runs. Raises ValueError and OSError.
-
-    Attributes:
-        names: one for each column; empty if it has no name.
-        total: the number of runs, if known.
-    """
-
-    def __init__(self, options: InputOptions, saved: SavedCommand | None = None) -> None:
-        self.options, self._block = options, parse_block(options.block)
-        self.is_study = bool(options.table or options.grid)
-        self.total: int | None = None
-        if saved is None:
-            self._read_sources(options)
-        else:
-            self.text, self.names = os.fsdecode(saved.text), list(map(os.fsdecode, saved.records.names))
-        self.template = Template(self.text, self.names, options.marker, repeats_words=options.repeats_words)
-        for name in self.template.unknown_names if self.is_study else ():
-            print_message(f"{{{name}}} is not replaced: the parameters are {', '.join(filter(None, self.names))}")
-
-    def _read_sources(self, options: InputOptions) -> None:
-        try:
-            separator = re.compile(options.colsep) if options.colsep else None
-        except re.error as reason:
-            raise ValueError(f"--colsep is not a regular expression: {reason}") from None
-        delimiter = codecs.escape_decode(os.fsencode(options.delimiter))[0]
-        if not (delimiter and options.marker):
-            raise ValueError("--delimiter and -I cannot be empty")
-        format = inputs.InputFormat(delimiter, separator, options.header, options.skip_empty)
-        words, sources = inputs.parse_sources(options.arguments, format)
-        sources[:0] = [format.source(format.lines(each)) for each in options.arg_files]
-        sources += [table_source(options.table, print_message)] if options.table else []
-        sources += grid_sources(parse_named_values(options.grid, "--grid"))
-        if options.pipe and (sources or not words):
-            raise ValueError("--pipe takes a command, and reads only stdin")
-        if not sources and sys.stdin.isatty():
-            raise ValueError("there are no inputs: add `::: A B C`, `:::: FILE`, --grid or --table, or pipe them in")
-        sources = sources or [inputs.InputSource(iter(())) if options.pipe else format.source(format.lines("-"))]
-        records, names, count = inputs.combine(sources, link=options.link)
-        first = list(itertools.islice(records, 1))
-        self._records: Iterable[inputs.Record] = map(make_portable, itertools.chain(first, records))
-        self.names = names or [""] * sum(map(len, first))
-        self.total = None if count is None or options.fill else -(-count // (options.group or 1))
-        self.text = join_command(words, names, options.marker, quoted=options.quoted, appends=not options.pipe)
-
-    @property
-    def is_numbered_by_slots(self) -> bool:
-        """Whether the runs cannot be listed in advance."""
-        return self.options.pipe or self.options.fill
-
-    def list_runs(self) -> list[RunInput]:
-        """All runs, without using them up."""
-        self._records = list(self._records)
-        return list(self.runs(1))
-
-    def runs(self, slots: int) -> Iterator[RunInput]:
-        """The runs; call it once."""
-        options, records = self.options, iter(self._records)
-        if options.pipe:
-            blocks = inputs.read_blocks(inputs.read_chunks(0), self._block, options.group, header=options.header)
-            return (RunInput(number, (), block) for number, block in enumerate(blocks, 1))
-        if options.group is not None:
-            return itertools.starmap(RunInput, enumerate(inputs.group_records(records, options.group), 1))
-        return itertools.starmap(
-            RunInput, enumerate(inputs.spread_records(records, slots, self.text) if options.fill else records, 1)
-        )
-
-
 class CommandJob:
     """Runs or lists the commands, and records the results. Raises ValueError and OSError.
 
     Args:
         resumed: the folder of the job that `meshwit resume` continues.
+        delay_s: the least time between two starts.
     """
 
     def __init__(
-        self, given: CommandInputs, output: OutputOptions, jobs: str, resumed: CommandFolder | None = None
+        self,
+        given: CommandInputs,
+        output: OutputOptions,
+        jobs: str,
+        resumed: CommandFolder | None = None,
+        *,
+        delay_s: float = 0,
     ) -> None:
         self.given, self.output, self.jobs = given, output, jobs
+        self._delay_s, self._starts = delay_s, StartPrinter()
+        self._tag = None
+        if output.tag is not None:
+            self._tag = Template(output.tag.replace("\\t", "\t"), given.names, syntax=given.syntax)
         recover([lock_path(Path.cwd())])  # a killed job may have left half a run, and its record
         self._store, self._home, self._saved = BlobStore(user_folder()), "", resumed
         self._resumes = resume = output.resume or output.resume_failed
@@ -138,10 +79,39 @@ class CommandJob:
         self._skipped = 0
         self._read_ahead: ReadAhead | None = None
         self.record_files = resumed.load().records if resumed else self._choose_files()
-        recorder = self._recorder = RunRecorder(self.record_files, self._store, resumes=resume or bool(resumed))
+        recorder = self._recorder = RunRecorder(
+            self.record_files, self._store, resumes=resume or bool(resumed), syntax=given.syntax
+        )
         self._log, self._files, self._study = recorder.log, recorder.files, recorder.study
         if resume and not (self._log or self._study or (self._files and not output.resume_failed)):
             raise ValueError("there is no record to resume from: add --joblog FILE")
+        if resume:
+            self._check_resumable()
+
+    def _check_resumable(self) -> None:
+        """Refuse to recognise runs by numbers that may have stood for other inputs."""
+        given = self.given
+        if given.has_blocks_per_slot and not (self.jobs.isdecimal() and int(self.jobs)):
+            raise ValueError("to resume --pipepart, both jobs need the same --block SIZE or -j N")
+        if not given.options.shuffle:
+            return
+        templates = [given.template, *([self._files.template] if self._files else [])]
+        if given.is_grouped or any(template.uses_number or template.is_volatile for template in templates):
+            raise ValueError(
+                "--shuf cannot be resumed if runs are grouped or use their numbers: shuffle a file instead"
+            )
+        if self._succeeded is None and self._log and not self._log.is_from(given.template):
+            raise ValueError("--shuf cannot be resumed from the job log of another command")
+
+    def find_obstacle(self, *, repeats: bool) -> str:
+        """Why only this process can lead the job; empty if nothing in its inputs and outputs requires that."""
+        needs = {
+            "--delay": self._delay_s,
+            "--verbose": self.output.announces_starts,
+            "--shuf": repeats and self.given.options.shuffle,
+            **self.given.syntax.fields,
+        }
+        return next((f"it has {name}" for name, is_given in needs.items() if is_given), "")
 
     def _choose_files(self) -> RecordFiles:
         given, output, patterns = self.given, self.output, parse_named_values(self.output.collect, "--collect")
@@ -174,9 +144,9 @@ class CommandJob:
 
     def list_commands(self) -> None:
         """Print the commands that would run."""
-        slots = parse_jobs(self.jobs, usable_cores()) or usable_cores()
+        slots = self.given.syntax.slots = parse_jobs(self.jobs, usable_cores()) or usable_cores()
         printer = self._make_printer(commands=True)
-        for order, run in enumerate(self._remaining_runs(slots)):
+        for order, run in enumerate(self._admit(self._remaining_runs(slots))):
             values = Inputs(run.values, run.number, order % slots + 1)
             printer.add(EndedRun(order, values, self.given.template.command(values, os.path.lexists), RunReply()))
 
@@ -184,7 +154,7 @@ class CommandJob:
         """The files and the environment variables that the runs would take to any device."""
         folder = CallerFolder(Path.cwd(), self._store, dict(os.environ))
         files, variables = set[str](), set[str]()
-        for run in self._remaining_runs(usable_cores()):
+        for run in self._admit(self._remaining_runs(usable_cores())):
             command = self.given.template.command(Inputs(run.values, run.number), os.path.lexists)
             sent_files, sent_variables = folder.list_sent(command, run.values, options)
             files.update(sent_files)
@@ -201,22 +171,30 @@ class CommandJob:
     ) -> None:
         """Run the commands, and print a summary. Raises as `Runner.run`."""
         began, self._home = time.monotonic(), streams.home
-        main = streams.stream(at_home=options.in_place)
-        slots = main.slots
+        slots = streams.count_slots(at_home=options.in_place)
         jobs = parse_jobs(self.jobs, slots)
-        runs = self._list_for(streams, main, jobs or slots)
-        if halting.needs_total or (self._resumes and self.given.total is not None):
-            runs = list(runs)
-        total = len(runs) if isinstance(runs, list) else self.given.total
-        plan = EachPlan(self.given.template, runs, total, options, jobs=jobs, tries=tries, record=self._plan_record)
+        streams.oversubscribe(jobs, slots)
+        self.given.syntax.slots = jobs or slots
+        runs, total = self._plan_runs(streams, streams.stream(at_home=options.in_place), jobs or slots, halting)
+        delay = StartDelay(self._delay_s, streams.read_running, is_interrupted) if self._delay_s else None
+        plan = EachPlan(
+            template=self.given.template,
+            runs=delay.pace(runs) if delay else runs,
+            total=total,
+            options=options,
+            jobs=jobs,
+            tries=tries,
+            record=self._plan_record,
+            submits_ahead=not (delay or self.output.announces_starts),
+        )
         if self._log:
             self._log.begin()
         if len(self._renumbered) > 1:
             self.reserve_table()
         runner, printer = Runner(plan, streams, halting), self._make_printer(commands=self.output.verbose)
         progress = ProgressLine(plan.total)
+        self._follow_attempts(runner, printer, delay)
         if isinstance(printer, LivePrinter):
-            runner.on_start, runner.on_retry = printer.start, printer.retry
             printer.watch(streams.read_running)
             if self.output.ungroup:
                 progress.close()  # it would overwrite half a line
@@ -224,6 +202,7 @@ class CommandJob:
         def ended(run: EndedRun) -> None:
             if run.reply.exit_code > 0 and len(self._failures) < FAILURES_SHOWN:
                 self._failures.append(f"{describe(run)}: {run.reply.failure}")
+            self._starts.end(run)
             printer.add(run)
             progress.ended()
 
@@ -247,6 +226,38 @@ class CommandJob:
                 "The files are not affected. For exact output, leave out -u and --linebuffer"
             )
 
+    def _follow_attempts(self, runner: Runner, printer: RunPrinter, delay: StartDelay | None) -> None:
+        def start(run: EndedRun) -> None:
+            if delay:
+                delay.take_turn(run.inputs.number)
+            if self.output.announces_starts:
+                self._starts.start(run)
+            if isinstance(printer, LivePrinter):
+                printer.start(run)
+
+        def retry(run: EndedRun) -> None:
+            self._starts.end(run)
+            if isinstance(printer, LivePrinter):
+                printer.retry(run)
+
+        runner.on_start, runner.on_retry = start, retry
+        if delay:
+            runner.on_submit = delay.follow
+
+    def _plan_runs(
+        self, streams: RunStreams, main: Stream, slots: int, halting: Halting
+    ) -> tuple[Iterable[RunInput], int | None]:
+        """The runs to start, and their number if it is known."""
+        runs, may_skip = self._list_for(streams, main, slots), self.given.syntax.may_skip
+        if halting.needs_total or (self._resumes and self.given.total is not None):
+            runs = list(self._admit(runs))
+            return runs, len(runs)
+        return self._admit(runs), None if may_skip else len(runs) if isinstance(runs, list) else self.given.total
+
+    def _admit(self, runs: Iterable[RunInput]) -> Iterator[RunInput]:
+        """Leave out the runs that a replacement string skips. One that fails ends the input."""
+        return (run for run in runs if self.given.syntax.admits(Inputs(run.values, run.number)))
+
     def _list_for(self, streams: RunStreams, main: Stream, slots: int) -> Iterable[RunInput]:
         """The runs. If the job is listed, they are also saved for `meshwit resume`."""
         if self._saved is not None:
@@ -260,8 +271,9 @@ class CommandJob:
         saved = self._saved
 
         def save(listed: list[RunInput]) -> None:
-            saved.save(self.given.text, self.record_files, listed)
-            main.report(total=len(listed))
+            saved.save(self.given.text, self.record_files, listed, total=self.given.syntax.total)
+            if not self.given.syntax.may_skip:
+                main.report(total=len(listed))
 
         return ReadAhead(runs, PIPED_RUNS_MAX if total is None else total, save)
 
@@ -299,8 +311,7 @@ class CommandJob:
                 self._skipped += 1
 
     def _make_printer(self, *, commands: bool) -> RunPrinter:
-        output = self.output
-        tag = None if output.tag is None else Template(output.tag.replace("\\t", "\t"), self.given.names)
+        output, tag = self.output, self._tag
         if output.as_json:
             return JsonPrinter(self._store, keep_order=output.keep_order, tag=None, commands=False, outputs=True)
         if (output.ungroup or output.linebuffer) and not output.results:

@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import glob
 import os
+import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import ensure_peer
+from meshwit.client.each.expansion.windows_paths import keep_backslashes, with_slashes
 from meshwit.client.each.inputs import Record
 from meshwit.client.each.run_streams import Placement, RunStreams
-from meshwit.client.each.windows_paths import keep_backslashes, with_slashes
 from meshwit.client.local_fallback_notice import is_in_task
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.programs.shell_syntax import quote
-from meshwit.programs.templates import Template
+from meshwit.programs.templates import FieldSyntax, Template
 from meshwit.workspace.folder_listing import FolderListing
 from meshwit.workspace.paths import display_path
 
@@ -26,13 +27,28 @@ _control_client = lazy_module("meshwit.client.connection.control_client")
 
 
 def join_command(
-    words: Sequence[str], names: Sequence[str], marker: str = "{}", *, quoted: bool = False, appends: bool = True
+    words: Sequence[str],
+    names: Sequence[str],
+    marker: str = "{}",
+    *,
+    quoted: bool = False,
+    appends: bool = True,
+    syntax: FieldSyntax | None = None,
 ) -> str:
     """Join the words. If it `appends`, a command without a replacement string gets the values at its end."""
+    # A computed field can span words, and must stay as it is. No argument has a NUL, so that can mark its place.
+    fields: list[str] = []
+    if syntax and words:
+        joined = "\0 ".join(words)
+        fields = [field.replace("\0", "") for field in re.findall(syntax.pattern, joined)]
+        words = re.sub(syntax.pattern, "{\0}", joined).split("\0 ")
     if os.sep == "\\":
         words = [with_slashes(word) if quoted else keep_backslashes(word) for word in words]
-    text = " ".join(quote(word) if quoted and word != marker else word for word in words)
-    return f"{text} {marker}".lstrip() if appends and not Template(text, names, marker).has_fields else text
+    text = " ".join(quote(word) if quoted and word not in (marker, "{\0}") else word for word in words)
+    for field in fields:
+        text = text.replace("{\0}", field, 1)
+    lacks_values = appends and not Template(text, names, marker, syntax=syntax).has_fields
+    return f"{text} {marker}".lstrip() if lacks_values else text
 
 
 def make_portable(record: Record) -> Record:

@@ -19,7 +19,7 @@ COMMAND_BYTES_MAX: Final = 120_000
 """Linux allows 128 KiB for one argument, and the shell gets a command as one."""
 FILLED_BYTES_MAX: Final = 30_000
 """For `-X`. Any device may get the command, and Windows allows 32,767 characters with the program's path."""
-BLOCK_BYTES_MAX: Final = 2**31
+_BLANKS: Final = " \t\n\r\f\v"
 Record: TypeAlias = Sequence[str]
 
 
@@ -38,21 +38,24 @@ class InputSource(NamedTuple):
 
 
 class InputFormat(NamedTuple):
-    """How text is split into records and columns."""
+    """How text is split into records and columns.
+
+    Attributes:
+        trim: has `l` and `r` for the sides of a value that lose their white space. If empty, only columns are trimmed.
+        continues_lines: a line that ends with white space continues on the next one.
+    """
 
     delimiter: bytes = b"\n"
     column_separator: re.Pattern[str] | None = None
     header: bool = False
     skip_empty: bool = False
+    trim: str = ""
+    continues_lines: bool = False
 
     def source(self, lines: Iterable[str], *, linked: bool = False) -> InputSource:
         """The source with these lines."""
-        rest, separator = iter(lines), self.column_separator or (re.compile("\t") if self.header else None)
-        records = (
-            [each.strip() for each in separator.split(line) if each is not None] if separator else [line]
-            for line in rest
-            if line.strip() or not self.skip_empty
-        )
+        rest = _join_continued(lines) if self.continues_lines else lines
+        records = (self._split_columns(line) for line in rest if line.strip() or not self.skip_empty)
         names = next(records, []) if self.header else []
         return InputSource(list(records) if isinstance(lines, list) else records, names, linked)
 
@@ -66,10 +69,31 @@ class InputFormat(NamedTuple):
             data = data.decode("utf-16").encode()
         return list(self._split([data]))
 
+    def _split_columns(self, line: str) -> list[str]:
+        separator = self.column_separator or (re.compile("\t") if self.header else None)
+        values = [value for value in separator.split(line) if value is not None] if separator else [line]
+        if not self.trim:
+            return [value.strip() for value in values] if separator else values
+        left, right = (_BLANKS if side in self.trim else "" for side in "lr")
+        return [value.lstrip(left).rstrip(right) for value in values]
+
     def _split(self, chunks: Iterable[bytes]) -> Iterator[str]:
         for number, line in enumerate(_read_records(chunks, self.delimiter, COMMAND_BYTES_MAX)):
             line = line.removesuffix(self.delimiter).removeprefix(b"" if number else codecs.BOM_UTF8)
             yield os.fsdecode(line.removesuffix(b"\r") if self.delimiter == b"\n" else line)
+
+
+def _join_continued(lines: Iterable[str]) -> Iterator[str]:
+    joined = ""
+    for line in lines:
+        joined += line
+        if len(joined) > COMMAND_BYTES_MAX:
+            raise ValueError(f"a continued input line is longer than {COMMAND_BYTES_MAX:,} bytes")
+        if not joined or joined[-1] not in _BLANKS:
+            yield joined
+            joined = ""
+    if joined:
+        yield joined
 
 
 def read_chunks(descriptor: int) -> Iterator[bytes]:
@@ -144,30 +168,3 @@ def spread_records(records: Iterable[Record], slots: int, command: str) -> Itera
         group.append(record)
         room -= needed
     yield from group_records(iter(group), max(1, math.ceil(len(group) / slots)))
-
-
-def read_blocks(chunks: Iterator[bytes], size: int, lines: int | None, *, header: bool) -> Iterator[bytes]:
-    """Cut a stream at line ends, into blocks of `lines` lines or at most `size` bytes. A `header` line is repeated."""
-    first = b""
-    while header and not first.endswith(b"\n") and (chunk := next(chunks, b"")):
-        line, end, rest = chunk.partition(b"\n")
-        first, chunks = first + line + end, itertools.chain([rest], chunks) if rest else chunks
-    if lines:
-        records = _read_records(chunks, b"\n", BLOCK_BYTES_MAX)
-        while block := b"".join(itertools.islice(records, lines)):
-            yield first + block
-        return
-    waiting, searched = bytearray(), 0
-    for chunk in chunks:
-        waiting += chunk
-        while len(waiting) >= size and (
-            cut := waiting.rfind(b"\n", searched, size) + 1 or waiting.find(b"\n", searched) + 1
-        ):
-            yield first + waiting[:cut]
-            del waiting[:cut]
-            searched = 0
-        searched = len(waiting) if len(waiting) >= size else 0
-        if searched > BLOCK_BYTES_MAX:
-            raise ValueError(f"an input line is longer than {BLOCK_BYTES_MAX:,} bytes")
-    if waiting:
-        yield first + waiting

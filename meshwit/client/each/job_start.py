@@ -45,15 +45,18 @@ def hand_over(job: CommandJob, streams: RunStreams, rules: RunRules, background:
     peer, queue = streams.peer, rules.queue
     if obstacle := find_obstacle(peer, rules.options, queue) or ("it has --duplicates" if rules.duplicates else ""):
         return obstacle
+    if obstacle := job.find_obstacle(repeats=bool(queue.every)):
+        return obstacle
     assert peer is not None
     slots = sum(member.slots for member in peer.peers() if member.state == "alive" and (member.me or member.own)) or 1
     jobs = parse_jobs(job.jobs, slots)
     if (runs := job.list_finite(jobs or slots, INPUT_S)) is None:
-        return "its input comes from --pipe, is too long or has not ended"
+        return "its input comes from --pipe or --pipepart, is too long or has not ended"
     folder = (background or detaching.make_output_folder()) if queue.detach else None
     job.reserve_table()
     details = _describe(job, streams, rules, jobs, folder)
-    job_id, terms = submit_runs(peer, details, runs, msgspec.structs.replace(queue, title=queue.title or streams.name))
+    queue = msgspec.structs.replace(queue, title=queue.title or streams.name)
+    job_id, terms = submit_runs(peer, details, runs, queue, tasks_per_slot=streams.count_per_slot(jobs, slots))
     try:
         if folder is not None:
             print_message(f"its output goes to {folder}, and `meshwit result {job_id}` prints it")

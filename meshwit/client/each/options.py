@@ -8,12 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.client.each.inputs import BLOCK_BYTES_MAX
+from meshwit.client.each.expansion.blocks import BLOCK_BYTES_MAX
 from meshwit.model.sizes import parse_size
 
 
 class InputOptions(NamedTuple):
-    """Where the runs come from; see the command's help."""
+    """Where the runs come from; see the command's help. `pipe` is also set with `pipepart`."""
 
     arguments: Sequence[str]
     arg_files: Sequence[str]
@@ -31,6 +31,22 @@ class InputOptions(NamedTuple):
     quoted: bool
     pipe: bool
     block: str
+    pipepart: bool = False
+    record_start: str | None = None
+    record_end: str | None = None
+    lines: int | None = None
+    trim: str = ""
+    shuffle: bool = False
+    plus: bool = False
+
+    def check(self) -> None:
+        """Raise ValueError for an invalid value or combination."""
+        if self.trim not in ("", "n", "l", "r", "lr", "rl"):
+            raise ValueError(f"--trim takes n, l, r or lr, not {self.trim!r}")
+        if self.pipepart and (self.group or self.lines):
+            raise ValueError("--pipepart cannot count records or lines: use --pipe with -N and -L")
+        if self.pipe and self.shuffle:
+            raise ValueError("--shuf cannot shuffle the blocks of --pipe or --pipepart")
 
 
 class OutputOptions(NamedTuple):
@@ -48,6 +64,7 @@ class OutputOptions(NamedTuple):
     ungroup: bool = False
     linebuffer: bool = False
     as_json: bool = False
+    announces_starts: bool = False
 
 
 def parse_jobs(text: str, slots: int) -> int:
@@ -58,8 +75,14 @@ def parse_jobs(text: str, slots: int) -> int:
     return max(1, slots + int(f"{found[1]}{count}")) if found[1] else count
 
 
-def parse_block(text: str) -> int:
-    """As `parse_size`, except that `10K` is 10,240 bytes, as in GNU parallel. Raises ValueError."""
+def parse_block(text: str, *, is_file: bool = False) -> int:
+    """As `parse_size`, except that `10K` is 10,240 bytes, as in GNU parallel. Raises ValueError.
+
+    For a file, a negative number counts the blocks per slot.
+    """
+    text = text or ("-10" if is_file else "1M")
+    if is_file and re.fullmatch(r"-[1-9]\d{0,8}", text):
+        return int(text)
     with suppress(ValueError):
         if 0 < (size := parse_size(f"{text}i" if text.endswith(("K", "M", "G")) else text)) <= BLOCK_BYTES_MAX:
             return size

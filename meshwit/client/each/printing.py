@@ -30,6 +30,25 @@ def print_message(message: str) -> None:
         console.say(f"meshwit: {one_line(message, 2000)}\n", end="")
 
 
+class StartPrinter:
+    """Prints the command of each try to stderr. An attempt that only repeats a try is not printed."""
+
+    def __init__(self) -> None:
+        self._printed: set[int] = set()
+
+    def start(self, run: EndedRun) -> None:
+        """Note an attempt."""
+        if run.order not in self._printed:
+            self._printed.add(run.order)
+            with hide_progress():
+                sys.stderr.buffer.write(os.fsencode(run.command) + b"\n")
+                sys.stderr.buffer.flush()
+
+    def end(self, run: EndedRun) -> None:
+        """Note the end of a try."""
+        self._printed.discard(run.order)
+
+
 class RunPrinter:
     """Prints runs as they end, or in input order.
 

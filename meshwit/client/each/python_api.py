@@ -13,11 +13,11 @@ import msgspec
 from meshwit.client.console import log_warning
 from meshwit.client.each.commands import join_command, make_portable, open_job_streams
 from meshwit.client.each.detached_rows import EachJob, detach_runs
+from meshwit.client.each.expansion.study_inputs import grid_sources, row_source, table_source
 from meshwit.client.each.inputs import InputSource, combine
 from meshwit.client.each.run_records import Study
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.each.runner import EachPlan, EndedRun, RunInput, Runner
-from meshwit.client.each.study_inputs import grid_sources, row_source, table_source
 from meshwit.client.jobs.end_notice import notify_at_end
 from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.model.durations import parse_duration

@@ -14,6 +14,7 @@ from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final
 
+from meshwit.bench.cores import usable_cores
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.codec import Codec
@@ -23,7 +24,7 @@ from meshwit.lang.exception_messages import exception_message
 from meshwit.outcome import TaskFault
 from meshwit.peer.cache.auto_pruning import keep_pruned
 from meshwit.peer.exec.batches import BatchResults, TaskBatch
-from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.pool import WorkerPool, count_processes_max
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.monitors.keep_awake import stay_awake_while
 from meshwit.peer.protocol.items import RunningQuery
@@ -36,11 +37,12 @@ processes idle between short runs."""
 class RunPool:
     """A worker pool on a thread of its own, for one stream at a time. Close it after use. Raises OSError."""
 
-    def __init__(self, store: BlobStore) -> None:
+    def __init__(self, store: BlobStore, jobs: int = 0) -> None:
         self._store = store
         self._ids = itertools.count(1)
         self._stopping = asyncio.Event()
         self._pool = WorkerPool(
+            max(usable_cores(), min(jobs, count_processes_max())),
             loader=f"{__package__}.run_worker:load",
             codec=Codec([store.wire_type()]),
             codec_factory=f"{__package__}.run_worker:make_codec",

@@ -12,7 +12,7 @@ from meshwit.blob import BlobSource
 from meshwit.client.each.run_records import GrowingTable, JobLog, ResultFiles, Study, log_row
 from meshwit.client.each.runner import EndedRun
 from meshwit.programs.studies import compile_patterns
-from meshwit.programs.templates import Inputs
+from meshwit.programs.templates import FieldSyntax, Inputs
 
 
 class RecordFiles(msgspec.Struct, frozen=True):
@@ -36,7 +36,9 @@ class StudyTable(NamedTuple):
 class RunRecorder:
     """For the current directory; with `resumes`, tables keep their rows. Raises OSError and ValueError."""
 
-    def __init__(self, files: RecordFiles, store: BlobSource, *, resumes: bool) -> None:
+    def __init__(
+        self, files: RecordFiles, store: BlobSource, *, resumes: bool, syntax: FieldSyntax | None = None
+    ) -> None:
         self._names, self._store, results = list(map(os.fsdecode, files.names)), store, os.fsdecode(files.results)
         joblog = "+" * (resumes and not files.joblog.startswith(b"+")) + os.fsdecode(files.joblog)
         self.log = JobLog(joblog, resume=files.resumes) if files.joblog else None
@@ -46,7 +48,7 @@ class RunRecorder:
         if results.endswith((".csv", ".tsv")):
             self.log_table = GrowingTable(Path(results), resume=resumes)
         elif results:
-            self.files = ResultFiles(results, self._names, len(self._names))
+            self.files = ResultFiles(results, self._names, len(self._names), syntax)
         if files.table:
             study = Study(self._names, compile_patterns(files.patterns))
             self.study = StudyTable(study, GrowingTable(Path(os.fsdecode(files.table)), resume=resumes))

@@ -23,7 +23,7 @@ from meshwit.files.atomic_write import open_atomically
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import one_line
 from meshwit.programs.studies import RESULT_COLUMNS, check_columns, output_text, parse_if_number, result_row
-from meshwit.programs.templates import Inputs, Template
+from meshwit.programs.templates import FieldSyntax, Inputs, Template
 from meshwit.workspace.entries import content_size, open_content
 
 _table_writing = lazy_module("meshwit.plugins.tables.writing")
@@ -76,7 +76,7 @@ class JobLog:
         another command, which the user may have corrected since, goes by its number as in GNU parallel.
         """
         logged, has_succeeded = self._by_number.get(inputs.number, ("", None))
-        if not inputs.values or template.uses_slot or not self._by_number:
+        if not inputs.values or template.is_volatile or not self._by_number:
             return has_succeeded
         try:
             lines = self._by_command.get(_unquote(template.command(inputs, os.path.lexists)))
@@ -85,6 +85,10 @@ class JobLog:
         if lines:
             return lines.pop(inputs.number if lines.get(inputs.number) else max(lines, key=lines.__getitem__))
         return None if _is_from_template(logged, template) else has_succeeded
+
+    def is_from(self, template: Template) -> bool:
+        """Whether all lines of the resumed log can stem from this command."""
+        return all(_is_from_template(command, template) for command in self._by_command)
 
     def begin(self) -> None:
         """Write the header, or end a line that was cut short."""
@@ -105,8 +109,8 @@ class JobLog:
 class ResultFiles:
     """The output of each run in files: `PATH/column/value/stdout`, or as the replacement strings in PATH name them."""
 
-    def __init__(self, path: str, names: Sequence[str], width: int) -> None:
-        self._path, self._template = path, Template(path, names)
+    def __init__(self, path: str, names: Sequence[str], width: int, syntax: FieldSyntax | None = None) -> None:
+        self._path, self.template = path, Template(path, names, syntax=syntax)
         self._names = [name or str(at) for at, name in enumerate([*names, *[""] * (width - len(names))], 1)]
 
     def has(self, inputs: Inputs) -> bool:
@@ -126,8 +130,8 @@ class ResultFiles:
                 shutil.copyfileobj(original, copy)
 
     def _files(self, inputs: Inputs) -> list[Path]:
-        if self._template.has_fields:
-            name = self._template.text(inputs)
+        if self.template.has_fields:
+            name = self.template.text(inputs)
             if not name.endswith("/"):
                 return [Path(name + suffix) for suffix in ("", ".err", ".seq")]
         else:

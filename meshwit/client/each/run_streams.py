@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
+from meshwit.bench.cores import usable_cores
 from meshwit.client.file_view_offer import choose_terms, list_copying
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER
 from meshwit.client.local_fallback_notice import is_in_task
@@ -123,13 +124,15 @@ class RunStreams:
         self.name, self.warn, self._placement = name, warn, placement
         self.title = (placement.queue.title if placement.queue else "") or name
         self._lock = threading.Lock()
-        self._streams: dict[tuple[str, FileMeans], Stream] = {}
+        self._streams: dict[tuple[str, FileMeans, Resources], Stream] = {}
+        self._slots_min = 0
         self._pool: run_pool.RunPool | None = None
         self._left_out: set[str] = set()
         self._excluded: list[str] = []
         members = peer.peers() if peer else []
         self.home = next((member.name for member in members if member.me), "")
         self._alive = [member.name for member in members if member.state == "alive"]
+        self._mesh_slots = sum(member.slots for member in members if member.state == "alive")
         self.outdated = [
             member.name for member in members if member.state == "alive" and member.version == _UNVALIDATING
         ]
@@ -176,12 +179,15 @@ class RunStreams:
         return self._calling.continues or next(iter(self._streams.values())).id
 
     @contextlib.contextmanager
-    def use_local_processes(self) -> Iterator[None]:
-        """Surrounds the only job of a process. It then starts no in-process peer, unless it has requirements."""
+    def use_local_processes(self, jobs: int = 0) -> Iterator[None]:
+        """Surrounds the only job of a process. It then starts no in-process peer, unless it has requirements.
+
+        `jobs` is the number of runs at a time, if that exceeds the cores.
+        """
         if self.peer or self._placement.requires or self._placement.resources != Resources():
             yield
             return
-        with contextlib.closing(run_pool.RunPool(self.store)) as self._pool:
+        with contextlib.closing(run_pool.RunPool(self.store, jobs)) as self._pool:
             yield
 
     def continue_job(self, job: str) -> None:
@@ -191,7 +197,29 @@ class RunStreams:
     @property
     def slots(self) -> int:
         """How many runs can work at the same time, as far as is known."""
-        return max(stream.slots for stream in list(self._streams.values()))
+        return max(self._slots_min, *(stream.slots for stream in list(self._streams.values())))
+
+    def count_slots(self, *, at_home: bool) -> int:
+        """Before the first run: the slots of the devices that may get runs."""
+        slots = self.stream(at_home=at_home).slots
+        if self._pool is not None:
+            return usable_cores()
+        # In a large mesh, a new stream knows only the first few devices.
+        is_open_to_all = not (at_home or self._placement.requires or self._placement.resources.kinds)
+        return max(slots, self._mesh_slots) if is_open_to_all else slots
+
+    def count_per_slot(self, jobs: int, slots: int) -> int:
+        """How many runs must share a slot for `jobs` to work at a time; 0 if none, or if more slots may arrive."""
+        return 0 if jobs <= slots or self.borrows or self._has_clusters else -(-jobs // slots)
+
+    def oversubscribe(self, jobs: int, slots: int) -> None:
+        """Before the first run: let the runs share these slots, so that `jobs` of them work at a time."""
+        if self.peer is None:
+            if jobs > self.slots:
+                self.warn(f"at most {self.slots} runs work at a time on this device")
+        elif count := self.count_per_slot(jobs, slots):
+            resources = msgspec.structs.replace(self._placement.resources, tasks_per_slot=count)
+            self._placement, self._slots_min = self._placement._replace(resources=resources), jobs
 
     def stream(self, *, at_home: bool = False, away: bool = False, means: FileMeans | None = None) -> Stream:
         """The stream for a run, by default for most. Raises PeerError, and ValueError for an invalid requirement."""
@@ -200,7 +228,7 @@ class RunStreams:
         if self.peer is None or at_home or self.folder.view is None:
             means = FileMeans.COPY
         others = " and ".join([f"not peer == {name!r}" for name in self._excluded] + ["not home"] * away)
-        key = "home" if at_home and self.peer else others, means
+        key = "home" if at_home and self.peer else others, means, self._placement.resources
         with self._lock:
             if key not in self._streams:
                 stream = self._streams[key] = self._open(key[0], self._placement, means)

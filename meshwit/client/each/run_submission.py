@@ -77,7 +77,7 @@ def find_obstacle(peer: ControlClient | None, options: CommandOptions, queue: Jo
 
 
 def submit_runs(
-    peer: ControlClient, details: EachDetails, runs: Sequence[RunInput], queue: JobOptions
+    peer: ControlClient, details: EachDetails, runs: Sequence[RunInput], queue: JobOptions, *, tasks_per_slot: int = 0
 ) -> tuple[str, DeliveryTerms]:
     """Store the inputs, and start or schedule the job. Returns its id. Raises OSError, ValueError and PeerError."""
     plan, records = details.plan, details.records
@@ -89,7 +89,8 @@ def submit_runs(
     manifest = msgspec.structs.replace(manifest, late_paths=late_paths, has_unknown_outputs=bool(records.results))
     programs = CommandNeeds(os.fsdecode(plan.text), Path.cwd(), os.environ).programs
     manifest = msgspec.structs.replace(manifest, programs=list(filter(str.isascii, programs)))
-    terms = add_folder(DeliveryTerms(JobKind.EACH, details=stored), manifest, queue, peer, print_message)
+    terms = DeliveryTerms(JobKind.EACH, details=stored, tasks_per_slot=tasks_per_slot)
+    terms = add_folder(terms, manifest, queue, peer, print_message)
     parts = queue.requires, require_local_paths(plan.local_paths).removesuffix(" and not home")
     requires = " and ".join(f"({part})" for part in parts if part)
     submit = job_client.make_first_message(

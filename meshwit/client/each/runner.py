@@ -96,6 +96,7 @@ class EachPlan(NamedTuple):
         jobs: runs at a time on all devices together; 0 for all slots.
         tries: per run.
         record: how to note that a run has ended, so that a resumed job skips it.
+        submits_ahead: runs may wait on the devices for a slot.
     """
 
     template: Template
@@ -105,6 +106,7 @@ class EachPlan(NamedTuple):
     jobs: int = 0
     tries: int = 1
     record: Callable[[EndedRun], CompletionRecord] = lambda _: NO_RECORD
+    submits_ahead: bool = True
 
 
 class _Try(NamedTuple):
@@ -131,12 +133,14 @@ class Runner:
         devices: the number of ended runs on each.
         notices: what the user should know about the job.
         on_start, on_retry: called with each attempt before it is submitted, and with each failed try but the last.
+        on_submit: called afterwards with the run's number and the attempt's future.
     """
 
     def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
         self.devices: Counter[str] = Counter()
         self.on_start: Callable[[EndedRun], None] = lambda _: None
         self.on_retry: Callable[[EndedRun], None] = lambda _: None
+        self.on_submit: Callable[[int, Future[Any]], None] = lambda *_: None
         self._plan, self._streams, self._halting = plan, streams, halting
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
         job = streams.job or self._folder.token
@@ -220,7 +224,7 @@ class Runner:
         slots, count = self._streams.slots, len(self._open)
         if count >= (self._plan.jobs or count + 1):
             return False
-        if self._halting.when != "never" or self._plan.template.uses_slot:
+        if self._halting.when != "never" or self._plan.template.uses_slot or not self._plan.submits_ahead:
             return count < slots  # a submitted run cannot be withdrawn
         # The queue grows with each result, so that what the first runs reveal applies to most of the others.
         ahead = min(AHEAD_PER_SLOT * slots, self._halting.done), AHEAD_BYTES_MAX
@@ -269,6 +273,7 @@ class Runner:
         except Exception as reason:
             future = Future()
             future.set_exception(reason)
+        self.on_submit(run.number, future)
         future.add_done_callback(lambda done: self._events.put((one, done)))
 
     def _receive(self, one: _Try, future: Future[Any], on_end: Callable[[EndedRun], None]) -> None:

@@ -37,6 +37,8 @@ class SavedCommand(msgspec.Struct, frozen=True):
     text: bytes
     records: RecordFiles
     runs: list[tuple[int, list[bytes]]]
+    total: int = 0
+    """The value of `{##}`, which also counts the runs that `--resume` has skipped."""
 
 
 class CommandFolder:
@@ -71,7 +73,7 @@ class CommandFolder:
         """Undo `claim`."""
         os.close(self._lock)
 
-    def save(self, text: str, records: RecordFiles, runs: Sequence[RunInput]) -> None:
+    def save(self, text: str, records: RecordFiles, runs: Sequence[RunInput], *, total: int) -> None:
         """Store the command of this process."""
         saved = SavedCommand(
             arguments=list(map(os.fsencode, sys.argv[1:])),
@@ -81,6 +83,7 @@ class CommandFolder:
             text=os.fsencode(text),
             records=records,
             runs=[(run.number, list(map(os.fsencode, run.values))) for run in runs],
+            total=total,
         )
         write_private(self.path / "command", msgspec.msgpack.encode(saved))
 

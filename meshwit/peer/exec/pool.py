@@ -53,6 +53,7 @@ from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.worker_process import GRACE_S, BusyWorker, WorkerProcess, WorkerSupervisor
+from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 
 MEMORY_SHARE_MAX: Final = 0.9
@@ -64,6 +65,14 @@ CALM_ROOM_BYTES: Final = 2 << 30
 SEGMENT_SHARE: Final = 0.25
 """Share of the usable memory for the segments of the pool, and again for those of its worker processes. Beyond it,
 buffers go through the pipes."""
+PROCESS_BYTES: Final = 100 * 2**20
+PROCESS_DESCRIPTORS: Final = 16
+"""What to allow for each worker process that runs programs: memory, and descriptors in the process of its pool."""
+
+
+def count_processes_max() -> int:
+    """How many worker processes this device can bear, if they outnumber its cores."""
+    return min(usable_memory_bytes() // (2 * PROCESS_BYTES), SYSTEM.open_files_max() // PROCESS_DESCRIPTORS)
 
 
 class WorkerPool:

@@ -197,7 +197,8 @@ class ReplicatedJobs:
         has_new_records = any(map(reads_table, used)) or (
             any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(script, job))
         )
-        terms, needs = safety.delivery, parse_needs(queue)
+        terms = safety.delivery
+        needs = parse_needs(queue, tasks_per_slot=terms.tasks_per_slot if terms else 0)
         if terms is not None:
             content = msgspec.structs.replace(content, blobs=list(dict.fromkeys([*content.blobs, *terms.blobs])))
         needs_delivery = terms and (terms.is_private or (queue.is_scheduled and terms.kind != JobKind.SCRIPT))

@@ -60,7 +60,7 @@ class StreamReport(msgspec.Struct, frozen=True):
     errors: tuple[tuple[ItemLabel, str], ...] = ()
 
 
-def parse_needs(options: JobOptions) -> StreamNeeds | None:
+def parse_needs(options: JobOptions, *, tasks_per_slot: int = 0) -> StreamNeeds | None:
     """What the options ask for each task; None if nothing. Raises ValueError."""
     parse_requirement(options.requires)
     resources = parse_resources(
@@ -70,6 +70,7 @@ def parse_needs(options: JobOptions) -> StreamNeeds | None:
         gpu_memory=options.gpu_memory or 0,
         resources=options.resources,
     )
+    resources = msgspec.structs.replace(resources, tasks_per_slot=tasks_per_slot)
     needs = StreamNeeds(options.requires, options.retries, resources)
     return None if needs == StreamNeeds() else needs
 

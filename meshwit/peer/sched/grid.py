@@ -84,6 +84,7 @@ class GridScheduler:
         config: SchedulerConfig | None = None,
         once: bool = False,
         has_side_effects: bool = False,
+        singly: bool = False,
         known: Collection[int] = (),
         near: DataLocality | None = None,
     ) -> None:
@@ -97,6 +98,7 @@ class GridScheduler:
             config: settings; by default the usual ones.
             once: no item may run twice: items are assigned singly, and those of a lost peer are set aside.
             has_side_effects: see `Stragglers`.
+            singly: an item is assigned only to a free slot, so that none waits while another peer has one.
             known: items that are already finished.
             near: location of the items' data; only for a complete step.
 
@@ -121,11 +123,11 @@ class GridScheduler:
         if self._grouped is None:
             self._pending = Pending(self._works, count, free)
             self._forecast = Forecast(self.config, self._rates, self._pending)
-            placement = BatchChoice(self._forecast, shrinking=shrinking, singly=once)
+            placement = BatchChoice(self._forecast, shrinking=shrinking, singly=singly or once)
         else:
             self._pending = self._grouped
             self._forecast = MovingForecast(self.config, self._rates, self._grouped)
-            placement = LocalityChoice(self._forecast, self._grouped, shrinking=shrinking, singly=once)
+            placement = LocalityChoice(self._forecast, self._grouped, shrinking=shrinking, singly=singly or once)
         self._stragglers = Stragglers(self._forecast, self.assignments, once=once, has_side_effects=has_side_effects)
         self._reports = ItemReports(self._forecast, self.assignments, self._stragglers)
         self._assignment = BatchAssignment(self._forecast, self.assignments, placement, self._stragglers)

@@ -96,6 +96,7 @@ class HostedStep:
         is_privileged: it was prepared with the rights of this device's owner, which another leader must not inherit.
         runs_code: see `TaskSetup`.
         sent: count of results that were numbered since then.
+        tasks_per_slot: more than 1 if its tasks share slots.
     """
 
     __slots__ = (
@@ -125,6 +126,7 @@ class HostedStep:
         "runs_code",
         "scarce",
         "sent",
+        "tasks_per_slot",
     )
 
     def __init__(self, number: int, leader: PeerId, opened: OpenStep, now: float) -> None:
@@ -134,6 +136,7 @@ class HostedStep:
         self.running: dict[int, RunningBatch] = {}
         self.missing = self.awaits_environment = False
         self.capacity = TASKS_UNLIMITED
+        self.tasks_per_slot = 1
         self.is_counted = self.is_privileged = self.runs_code = False
         self.set_leader(leader, opened, number, now)
 
@@ -167,6 +170,14 @@ class HostedStep:
     def cores(self) -> int:
         """Slots that each of its tasks takes."""
         return max(1, self.opened.cores)
+
+    def slots_for(self, tasks: int) -> int:
+        """Slots that this many of its tasks occupy."""
+        return -(-tasks // self.tasks_per_slot) * self.cores
+
+    def tasks_fitting(self, free_slots: int) -> int:
+        """How many of its tasks fit in the slots that it occupies and these."""
+        return (self.slots_for(len(self.running)) + free_slots) // self.cores * self.tasks_per_slot
 
     @property
     def memory_bytes(self) -> int:

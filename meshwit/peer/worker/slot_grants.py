@@ -21,7 +21,7 @@ from meshwit.model.sizes import rough_size
 from meshwit.peer.policy.job_policy import JobPolicy, Person
 from meshwit.peer.protocol.tasks import OpenStep, SlotsGranted
 from meshwit.peer.worker.effects import Effect, RecallFromPool, SendToLeader
-from meshwit.peer.worker.hosted_step import HostedStep
+from meshwit.peer.worker.hosted_step import TASKS_UNLIMITED, HostedStep
 from meshwit.peer.worker.resource_allocation import ResourceAllocation
 from meshwit.peer.worker.slot_shares import ShareHistory, SlotClaim, SlotLimits, fair_shares, share_slots
 
@@ -85,7 +85,7 @@ class SlotGrants:
         return max(
             0,
             self.slots
-            - sum(min(len(step.running), step.slots_max) * step.cores for step in self._steps() if step.running),
+            - sum(step.slots_for(min(len(step.running), step.slots_max)) for step in self._steps() if step.running),
         )
 
     def why_unrunnable(self, step: OpenStep) -> str:
@@ -97,6 +97,16 @@ class SlotGrants:
         if not self.resources.capacity(step.resources):
             return f"lacks the resources for one task: {step.resources.requirement}"
         return ""
+
+    def oversubscribe(self, step: HostedStep, processes_max: int) -> bool:
+        """Let the tasks of a step share slots as far as it asks; false if they do not. `share` must follow.
+
+        Tasks that declare what they need never do, nor those of other devices while this one is limited.
+        """
+        is_limited = self.slots < self._slots_max and step.leader != self._me
+        if not (is_limited or step.cores > 1 or step.memory_bytes or step.slots_max < TASKS_UNLIMITED):
+            step.tasks_per_slot = max(1, min(step.opened.resources.tasks_per_slot, processes_max // self.slots))
+        return step.tasks_per_slot > 1
 
     def next_step(self) -> HostedStep | None:
         """Choose the step whose batch runs next: best rank, then the one that uses least of its slots.
@@ -113,7 +123,7 @@ class SlotGrants:
             or self.slots < self._slots_max
             or any(step.cores > 1 or step.memory_bytes or step.is_counted for step in steps if step.busy)
         )
-        cores = self.slots - sum(len(step.running) * step.cores for step in steps) if exact else 1
+        cores = self.slots - sum(step.slots_for(len(step.running)) for step in steps) if exact else 1
         memory = self.memory_bytes - sum(len(step.running) * step.memory_bytes for step in steps) if exact else 0
         ready = [
             step
@@ -123,7 +133,8 @@ class SlotGrants:
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)
             and not (step.opened.one_at_a_time and step.running)
-            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.offered))
+            and not (exact and step.memory_bytes > memory)
+            and not (exact and len(step.running) >= min(step.offered, step.tasks_fitting(cores)))
         ]
         ready = self.resources.admitted(ready)
         chosen = min(
@@ -147,14 +158,18 @@ class SlotGrants:
     @property
     def _is_full(self) -> bool:
         """True if competing jobs take all slots."""
-        return self._is_contested and not self.free
+        return (
+            self._is_contested
+            and not self.free
+            and not any(len(step.running) % step.tasks_per_slot for step in self._steps())
+        )
 
     def account(self, now: float) -> None:
         """Charge the running batches to their people; call before one ends."""
         used: Counter[str] = Counter()
         for step in self._steps() if self._is_contested else ():
             if step.running:
-                used[step.person] += len(step.running) * step.cores
+                used[step.person] += step.slots_for(len(step.running))
         self._history.account(used, now)
 
     def share(self, now: float) -> list[Effect]:
@@ -171,12 +186,12 @@ class SlotGrants:
         claims = {step.number: self._claim(step, now) for step in active}
         allowed = self._divide(active, claims, people, now)
         for step in steps:
-            step.offered = step.allowed = allowed.get(step.number, 0)
+            step.offered = step.allowed = allowed.get(step.number, 0) * step.tasks_per_slot
         self.awaits_slots = self._is_contested and self._limit_to_free(active)
         effects: list[Effect] = []
         for step in steps:
             claim = claims.get(step.number)
-            keeps_grant = claim is None or (step.is_satisfied and step.offered == claim.slots_max)
+            keeps_grant = claim is None or (step.is_satisfied and step.offered == claim.slots_max * step.tasks_per_slot)
             if step.offered != step.granted and (self._is_suspended(step) or not keeps_grant):
                 if step.orphaned_at is None:
                     effects.append(SendToLeader(step.leader, SlotsGranted(step.opened.step, step.offered)))
@@ -196,8 +211,8 @@ class SlotGrants:
         free, places = self.free, {person: place for place, person in enumerate(self._shares)}
         lacking = [step for step in steps if step.allowed > len(step.running)]
         for step in sorted(lacking, key=lambda each: (places[each.person], each.rank)):
-            step.offered = min(step.allowed, len(step.running) + max(0, free) // step.cores)
-            free -= (step.allowed - len(step.running)) * step.cores
+            step.offered = min(step.allowed, step.tasks_fitting(max(0, free)))
+            free -= step.slots_for(step.allowed) - step.slots_for(len(step.running))
         return free < 0
 
     def _rank(self, steps: list[HostedStep]) -> dict[str, Person]:
@@ -230,6 +245,7 @@ class SlotGrants:
         wanted = step.slots_max
         if step.is_satisfied:
             wanted = min(wanted, len(step.running) + (0 if step.missing else len(step.queue)))
+        wanted = -(-wanted // step.tasks_per_slot)
         return SlotClaim((step.leader, step.opened.job), -step.rank, wanted, step.cores, step.memory_bytes, step.person)
 
     def _divide(
@@ -249,7 +265,8 @@ class SlotGrants:
         for person, allowance in tasks_max.items():
             own = [step for step in steps if step.person == person]
             cores = min(own, key=lambda step: step.rank).cores
-            self.limits.demands[person] = math.ceil(shares[person] / cores), sum(len(step.running) for step in own)
+            running = sum(step.slots_for(len(step.running)) // step.cores for step in own)
+            self.limits.demands[person] = math.ceil(shares[person] / cores), running
             demands[person] = min(demands[person], allowance * cores)
         shares = self._shares = self._history.ordered(
             fair_shares(self.slots, demands, weights) if tasks_max else shares, now

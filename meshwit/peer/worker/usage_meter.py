@@ -11,7 +11,7 @@ from meshwit.model.job_options import JobTicket
 class _Running(NamedTuple):
     job: str
     ticket: JobTicket
-    slots: int
+    slots: float
     since: float
 
 
@@ -22,7 +22,7 @@ class UsageMeter:
         self._running: dict[int, _Running] = {}
         self._used: dict[str, tuple[JobTicket, float]] = {}
 
-    def start(self, batch: int, job: str, ticket: JobTicket, slots: int, now: float) -> None:
+    def start(self, batch: int, job: str, ticket: JobTicket, slots: float, now: float) -> None:
         """Note that a worker process began a batch."""
         self._running.setdefault(batch, _Running(job, ticket, slots, now))
 

@@ -24,7 +24,7 @@ from meshwit.peer.exec.batches import BatchResults, EncodedItems, TaskBatch
 from meshwit.peer.exec.dedicated.pool_set import PoolSet, TaskPool
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.dedicated.sandbox_pool import SandboxPool
-from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.pool import WorkerPool, count_processes_max
 from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender
@@ -410,6 +410,20 @@ class WorkerService:
         own, same_person = self._relation(leader, opened)
         return self.admission.runs_code(own=own, same_person=same_person)
 
+    def _oversubscribe(self, step: HostedStep) -> bool:
+        """Let a step's tasks share slots, if it asks for that and may. They then need dedicated processes."""
+        if step.opened.resources.tasks_per_slot <= 1 or (self._memory_limit and step.leader != self._me):
+            return False
+        if not self.host.slot_grants.oversubscribe(step, count_processes_max()):
+            return False
+        step.is_counted = True
+        self._loop.call_soon(self._regrant)
+        return True
+
+    def _regrant(self) -> None:
+        self._perform(self.host.slot_grants.share(self._loop.time()))
+        self.feed()
+
     def _count_exactly(self, number: int) -> None:
         if (step := self.host.hosted(number)) is not None:
             step.is_counted = True
@@ -432,8 +446,10 @@ class WorkerService:
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = setup.runs_code
             timeout_s, tenant = opened.timeout_s, setup.tenant
+            shares_slots = step and setup.runs_program and (own or same_person) and self._oversubscribe(step)
+            is_dedicated = shares_slots or opened.resources.gpu_count
             make_pool: Callable[[], WorkerPool] | None
-            make_pool = partial(WorkerPool, 1, **self._pool_options) if opened.resources.gpu_count else None
+            make_pool = partial(WorkerPool, 1, **self._pool_options) if is_dedicated else None
             if setup.is_sandboxed:
                 sandbox = self._sandbox_for(opened)
                 make_pool = partial(SandboxPool, sandbox, opened.needed, **self._pool_options)
@@ -576,7 +592,8 @@ class WorkerService:
     def _on_begun(self, number: int) -> None:
         if self.meter is not None and (step := self.host.hosted(self._step_of.get(number, 0))) is not None:
             ticket = self._policy.ticket_from(step.leader, step.opened.job, step.opened.ticket)
-            self.meter.start(number, ticket.part_of or step.opened.job, ticket, step.cores, self._loop.time())
+            slots = step.cores / step.tasks_per_slot
+            self.meter.start(number, ticket.part_of or step.opened.job, ticket, slots, self._loop.time())
         self._begun_lately[number] = None
         if self._begun_timer is None:
             self._begun_timer = self._loop.call_later(BEGUN_AFTER_S, self._report_begun)

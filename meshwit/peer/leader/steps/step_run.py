@@ -114,6 +114,7 @@ class StepRun:
             known=results or (),
             near=near,
             has_side_effects=settings.runs_programs and not settings.duplicates,
+            singly=settings.resources.tasks_per_slot > 1,
         )
         self.remaining = TimeLeft()
         self.values: list[Any] = []

@@ -143,6 +143,7 @@ def _resources(activities: Sequence[Activity], asked: Resources, cores_min: int 
         gpus,
         gpu_memory_bytes,
         tuple(sorted(named.items())),
+        asked.tasks_per_slot,
     )
 
 

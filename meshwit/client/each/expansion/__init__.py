@@ -1,0 +1,1 @@
+"""How the arguments of `meshwit each` expand into values, blocks and commands."""
