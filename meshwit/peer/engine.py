@@ -31,6 +31,7 @@ from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.job_variables import CallerEnvironment
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.blobs.site_import import Site
@@ -321,11 +322,17 @@ class JobEngine:
         safety: Safety = Safety(),  # noqa: B008 - frozen
         queue: JobOptions = NO_OPTIONS,
         guest: str = "",
+        environment: CallerEnvironment | None = None,
     ) -> RunningJob:
         """Lead a new job. If this peer stores jobs, the job outlives it as set by `safety`.
 
         Script errors appear in the outcome. Raises CodecError if a stored job's arguments cannot be encoded.
         """
+
+        def prepare(job_id: str) -> None:
+            if environment is not None:
+                self.services.worker_service.admission.set_environment(job_id, environment)
+
         self.services.router.heartbeats.start()
         roots = self.settings.roots if roots is None else roots
         if self.replicated is not None:
@@ -340,11 +347,14 @@ class JobEngine:
                 safety=safety,
                 queue=queue,
                 guest=guest,
+                prepare=prepare,
             )
         defaults = with_job_needs(
             self._defaults(parse_timeout(queue) or time_limit_s, memory_max_bytes), parse_needs(queue)
         )
-        return self.leader_service.start(script, job, arguments, on_event, roots=roots, defaults=defaults)
+        return self.leader_service.start(
+            script, job, arguments, on_event, roots=roots, defaults=defaults, prepare=prepare
+        )
 
     def _defaults(self, time_limit_s: float | None, memory_max_bytes: int | None) -> StepSettings:
         return StepSettings(

@@ -269,7 +269,7 @@ CALLERS = {
     "python": f"""python -c 'import meshwit; meshwit.each("{COMMAND}", ["a", "b"], cache=True)'""",
     "python-detached": f"""python -c 'import meshwit as m
 m.each("{COMMAND}", ["a", "b"], cache=True, detach=True).result()'""",
-    "detached": f"meshwit result $(each --detach '{COMMAND}' ::: a b)",
+    "detached": f"meshwit result --wait $(each --detach '{COMMAND}' ::: a b)",
     "call": "meshwit run call.wit",
     "grid": "meshwit run grid.wit",
     "grid-here": "meshwit run --here grid.wit",

@@ -179,8 +179,6 @@ class JobRequests:
         if asked.queue.is_scheduled:
             return await self._schedule(bound, script, on_event, outline)
         job = self._start(bound, script, on_event)
-        if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
-            self.set_environment(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
         followed.outline = outline
         return followed
@@ -197,6 +195,7 @@ class JobRequests:
             safety=Safety(asked.keep_s, asked.standbys),
             queue=asked.queue,
             guest=asked.guest,
+            environment=asked.surroundings,
         )
 
     async def _schedule(

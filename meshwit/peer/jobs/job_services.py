@@ -6,7 +6,6 @@ virtual time.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -264,11 +263,8 @@ class JobServices:
     def _job_changed(self, job: RunningJob) -> None:
         begun = "continued" if job.epoch > 1 else "started"
         self._mesh.job_changed(job.id, job.name, begun if job.ended_at is None else job.leader.state.value)
-        if job.ended_at is None and job.roots:  # its environment is set later in this turn of the loop
-            asyncio.get_running_loop().call_soon(self._pass_variables, job.id)
-
-    def _pass_variables(self, job: str) -> None:
-        self.leader_service.set_variables(job, self.worker_service.admission.variables_of(job))
+        if job.ended_at is None and job.roots:
+            self.leader_service.set_variables(job.id, self.worker_service.admission.variables_of(job.id))
 
     def _job_over(self, job: str) -> None:
         self.worker_service.on_job_end(job)

@@ -163,8 +163,12 @@ class ReplicatedJobs:
         safety: Safety = Safety(),  # noqa: B008 - frozen
         queue: JobOptions = NO_OPTIONS,
         guest: str = "",
+        prepare: Callable[[str], None] = lambda _: None,
     ) -> RunningJob:
-        """Lead a new job that outlives this peer. Raises CodecError if its arguments cannot be encoded."""
+        """Lead a new job that outlives this peer, after passing its id to `prepare`.
+
+        Raises CodecError if its arguments cannot be encoded.
+        """
         spec, buffers = self.specify(
             script=script,
             job=job,
@@ -175,6 +179,7 @@ class ReplicatedJobs:
             queue=queue,
             guest=guest,
         )
+        prepare(spec.id)
         return self.begin(spec, script, arguments, buffers, on_event, roots)
 
     def specify(

@@ -195,9 +195,11 @@ class LeaderService:
         *,
         roots: tuple[Path, ...] = (),
         defaults: StepSettings,
+        prepare: Callable[[str], None] = lambda _: None,
     ) -> RunningJob:
-        """Lead a job that ends with this peer. Script errors appear in the outcome and are not raised."""
+        """Lead a job that ends with this peer, after passing its id to `prepare`. Script errors go to the outcome."""
         running = RunningJob(new_id(), self.leader_of(script, job, arguments, defaults), on_event, roots, name=job)
+        prepare(running.id)
         self.run(running)
         return running
 
