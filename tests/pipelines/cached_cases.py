@@ -19,6 +19,7 @@ try: import extra
 except ImportError: extra = None
 open("out", "w").write(f"100 {words.WORD} {bool(extra)} {os.environ.get('COLOUR')} {open('in').read()}")
 END
+mkdir -p lib/python3/site-packages; echo 'import os; print(os.fstat(0).st_mtime)' > lib/python3/site-packages/ages.py
 cp ~/built/libword1.so lib/libword.so
 touch -d @1600000000 in other words.py d/1.txt d/sub/2.txt d/sub d
 """

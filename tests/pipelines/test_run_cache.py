@@ -46,6 +46,8 @@ OTHERS = [
     "ls -l --full-time in d/sub/2.txt | cut -d' ' -f1,5-; ls -t in other",
     "stat -c '%Y %a %s' in; date -r other",
     "stat -c %Y d/sub",
+    "stat --cached=always -c %Y in",
+    f"PYTHONPATH=lib/python3/site-packages {PYTHON} -c 'import ages' < in",
     "find in other -newer d/sub/2.txt",
     "tar --sort=name --numeric-owner -cf out in d",
     "gzip -c < in > out",
@@ -112,7 +114,7 @@ NAMES = re.compile(r"\b(?:in|other|out|log|made|flag|link|d|tool|main|native)\b"
 
 @pytest.fixture(scope="module")
 def desk():
-    with desk_of(2) as made:
+    with desk_of(2, "--slots", "1") as made:
         yield made
 
 
@@ -262,6 +264,18 @@ def test_an_input_that_changes_during_a_run_leaves_no_stale_entry(shell):
 def test_restored_runs_that_share_a_file_stay_serial(shell):
     line = "echo 0 > n; each 'echo $(($(cat n) + {})) > n' ::: 1 1 1 2 2; cat n"
     assert [shell(line).stdout for _ in range(3)] == ["7\n"] * 3
+
+
+@long
+def test_a_busy_device_does_not_hold_up_a_miss(shell):
+    busy = shell.start(f"exec meshwit each {AWAY} -u 'echo started; sleep' ::: 600")
+    try:
+        assert busy.stdout.readline() == "started\n"
+        job = re.search(r"meshwit explain (\w+)", shell("each --requires home echo ::: 1").stderr)[1]
+        assert "completed" in shell(f"meshwit status {job}", code=None).stdout
+    finally:
+        busy.terminate()
+        shell.finish(busy, None)
 
 
 COMMAND = f"({MARK}; cat {{}}; printenv COLOUR) > {{}}.out"

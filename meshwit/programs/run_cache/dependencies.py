@@ -68,6 +68,8 @@ class RunDependencies:
         for program, path in sorted(self._trace.device_paths):
             if not self._programs[program].may_use(path):
                 return f"used {display_path(path)}, which is each device's own"
+        if any(program.skips_requests for program in self._programs):
+            return "ran stat --cached, which a view does not see"
         reporters = (display_path(program.name) for program in self._programs if program.reports_device)
         return next((f"ran {name}, which describes its device" for name in reporters), "")
 
@@ -144,15 +146,22 @@ class RunDependencies:
         return PathCondition(status, has_size=has_size, has_times=has_times, is_read=is_read, digest=digest)
 
     def _has_times(self, path: bytes, seen: TracedPath) -> bool:
-        for program, is_named in seen.examiners.items():
+        is_file = seen.status is not None and stat.S_ISREG(seen.status.mode)
+        unseen = seen.lookups if is_file and not (seen.write or seen.is_read) else ()  # statx can skip its request
+        for program, is_named in (dict.fromkeys(unseen, False) | seen.examiners).items():
             use = self._find_time_use(program)
             if use is TimeUse.ALL:
                 return True
-            is_import = (is_code(path) and seen.is_read) or path in self._listed
-            is_used = use is TimeUse.MOST or (use is TimeUse.NAMED_DATA and is_named and not is_import)
+            is_used = use is TimeUse.MOST or (use is TimeUse.NAMED_DATA and is_named and self._is_data(path, seen))
             if is_used and (path not in self._working_folders or self._is_argument(path, program)):
                 return True
         return path in self._timed
+
+    def _is_data(self, path: bytes, seen: TracedPath) -> bool:
+        """False for what Python imports, and for an output of which packages ask only whether it exists."""
+        if seen.write is FirstWrite.TRUNCATED and not seen.is_read:
+            return bool(self.code.timing_packages)
+        return not ((is_code(path) and seen.is_read) or path in self._listed)
 
     def _is_argument(self, path: bytes, program: int) -> bool:
         words = filter(None, self._programs[program].arguments)

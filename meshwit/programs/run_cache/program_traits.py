@@ -28,6 +28,8 @@ class CodeHint(enum.Enum):
         rb"(list|scan|iter)dir|\b[ir]?glob\b|[.f]walk\b|walk\(|walk as|(copy|rm)tree|rmdir|make_archive|tarfile|"
         rb"zip(file|app)|filecmp|compileall|unittest|pkgutil|mailbox|ctypes|cffi|distutils|http\.server"
     )
+    PACKAGE_TIMES = rb"time(?:(?<=st_[mc]time)|(?<=get[mc]time))|ST_MTIME"
+    PACKAGE_OPEN_FILES = rb"fstat\(|\.fileno\(\)\)"
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
     WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
     UMASK = rb"umask"
@@ -75,7 +77,7 @@ _TIMELESS_OPTIONS: Final[Mapping[bytes, bytes]] = {
 """These tools ignore times if all their options match."""
 _TIMELESS_WITH: Final[Mapping[bytes, bytes]] = {
     b"gzip": rb"-\d?(cd|dc|cn|nc)\w*|-c -[dn]|-[dn] -c",
-    **dict.fromkeys((b"bzip2", b"xz", b"zstd"), rb"-[\dd]?c\w*"),
+    **dict.fromkeys((b"bzip2", b"xz", b"zstd"), rb"(-\w+ )*-[\dd]?c"),
 }
 """These do if their options begin like this."""
 _OF_METADATA: Final = re.compile(
@@ -112,6 +114,7 @@ class ProgramTraits:
         self.is_shell, self.is_compiler = bool(_SHELL.fullmatch(self.name)), bool(_TOOLCHAIN.fullmatch(self.name))
         self.is_text_tool = bool(_TEXT_TOOL.fullmatch(self.name))
         self.reports_device = bool(_OF_DEVICE.fullmatch(self.name))
+        self.skips_requests = self.name == b"stat" and any(word.startswith(b"--c") for word in self.arguments)
         self._options = [word for word in self.arguments if word.startswith(b"-") and word not in (b"-", b"--")]
 
     def _has_only(self, options: bytes) -> bool:

@@ -56,6 +56,12 @@ class RunCode:
             _OF_PACKAGE.search(path) or (is_opaque(path) and not _OF_PYTHON.search(path)) for path in self._files
         )
 
+    @cached_property
+    def timing_packages(self) -> list[bytes]:
+        """The modules of installed packages that name the times of files."""
+        modules = (path for path in self._files if path.endswith(b".py") and _OF_PACKAGE.search(path))
+        return [path for path in modules if _search(path, self._files[path], CodeHint.PACKAGE_TIMES)]
+
     def names(self, hint: CodeHint) -> bool:
         """Whether any script does."""
         if hint not in self._hints:
@@ -78,7 +84,10 @@ class RunCode:
         if (hint := program.time_hint) is not None:
             if self.names(hint):
                 return TimeUse.ALL if self.names(CodeHint.WORKING_FOLDER) else TimeUse.MOST
-            return TimeUse.NAMED_DATA if program.is_python and self.has_packages else TimeUse.NONE
+            if not (program.is_python and self.has_packages):
+                return TimeUse.NONE
+            found = (_search(path, self._files[path], CodeHint.PACKAGE_OPEN_FILES) for path in self.timing_packages)
+            return TimeUse.MOST if any(found) else TimeUse.NAMED_DATA
         return TimeUse.MOST if self._may_examine(program.executable) else TimeUse.NONE
 
     def _may_examine(self, executable: bytes) -> bool:

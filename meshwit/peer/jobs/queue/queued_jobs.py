@@ -105,6 +105,8 @@ class QueuedJobs(JobRequests):
             return super()._start(asked, compiled, on_event)
         spec, buffers = self._specify(asked, compiled)
         self.deliveries.register(spec.id, asked.delivery, asked.queue, PrivateJobParts(asked.surroundings))
+        if asked.surroundings is not None:
+            self.set_environment(spec.id, asked.surroundings)
         self.engine.services.router.heartbeats.start()
         return self.engine.replicated.begin(spec, compiled, asked.arguments, buffers, on_event, roots=asked.roots)
 
