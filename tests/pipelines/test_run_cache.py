@@ -24,7 +24,7 @@ IGNORE_TIMES = [
     "cat in > out",
     "sort in -o out",
     "cp in out",
-    "wc -l < link | tee out",
+    "wc -l < link > part; tee out < part",
     "sed s/a/b/ in > part && mv part out",
     "rm -f out; grep -c a in > out",
     "mkdir -p made/deep; awk 1 in > made/deep/out",

@@ -15,8 +15,8 @@ from meshwit.programs.run_cache.cached_runs import digest_of
 from meshwit.system import SYSTEM
 from meshwit.system.file_leases import is_open_for_writing
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
-from meshwit.workspace.observations import FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.observations import IS_OWN, FileStatus, ViewFaultKind
+from meshwit.workspace.paths import display_path, status_of
 
 _caller_files = lazy_module("meshwit.workspace.file_view.caller_files")  # it exists only on Linux
 
@@ -25,13 +25,25 @@ REMEMBERED_BYTES_MIN: Final = 10**6
 _CHUNK_BYTES: Final = 1 << 20
 
 
-def read_status(path: bytes) -> FileStatus | None:
-    """The current `TracedPath.status`. Raises nothing."""
+def read_status(path: bytes, earlier: FileStatus | None) -> FileStatus | None:
+    """The current `TracedPath.status`, in one system call if it is still the `earlier` one. Raises nothing."""
     try:
+        if (found := status_of(path)) is None:
+            return None
+        if earlier and _is_unchanged(found, earlier):
+            return earlier
         status: FileStatus | None = _caller_files.CallerFiles().status(path)
     except OSError:
         return FileStatus(0)
     return status
+
+
+def _is_unchanged(found: os.stat_result, earlier: FileStatus) -> bool:
+    """Rights that come from a group can change without the file."""
+    now = found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
+    before = earlier.mode, earlier.size, earlier.modified_ns, earlier.changed_ns, earlier.inode
+    is_link = bool(earlier.target)  # a new one can get the same inode and time
+    return now == before and not is_link and bool(earlier.rights & IS_OWN or earlier.mode & 7 == earlier.mode >> 3 & 7)
 
 
 def read_names(path: bytes) -> FolderNames:

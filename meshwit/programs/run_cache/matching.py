@@ -42,7 +42,7 @@ class EntryMatch:
         path = b""
         try:
             for path, condition in self.run.paths.items():
-                now = self._statuses[path] = read_status(path)
+                now = self._statuses[path] = read_status(path, condition.status)
                 if change := _compare_output(condition, now) if condition.output else _compare(path, condition, now):
                     return f"{self._show(path)} {change}"
             for listing in self.run.listings:
@@ -75,6 +75,7 @@ class EntryMatch:
     def make_reply(self) -> RunReply:
         """The result, once `find_change` has found none."""
         observed, changes = self._observed, dict(self.run.reply.changes)
+        changes_system = any(path.startswith(_OF_SYSTEM) for path in changes)
         for path, condition in self.run.paths.items():
             now, short = self._statuses[path], observed.shorten(path)
             if condition.output is OutputUse.ENSURE_FOLDER:
@@ -84,8 +85,7 @@ class EntryMatch:
                     observed.shared_folders.append(path)
             elif condition.output is OutputUse.OVERWRITE:
                 changes[short] = replace(changes[short], source=short if now else b"")
-            is_file = now is not None and stat.S_ISREG(now.mode)
-            is_fixed = short.startswith(_OF_SYSTEM) and is_file and short not in changes
+            is_fixed = short.startswith(_OF_SYSTEM) and not (changes_system or (now and now.rights & MAY_WRITE))
             if not is_fixed and (now is None or now.mode):
                 dependence = Dependence.CONTENT if condition.is_read else Dependence.STATUS
                 is_name = condition.output or (now and not (condition.has_size or short in changes))
