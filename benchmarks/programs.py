@@ -31,11 +31,12 @@ SLEEP = 'link=$(ip -o link show lo); sleep "${link##* }" &'
 
 
 @contextlib.contextmanager
-def emulated_hosts(speeds, seconds):
+def emulated_hosts(speeds, seconds, *, has_views=False):
     """Hosts on which a run takes `seconds` at the mean speed, and a shell on the first."""
 
     def set_speeds(made):
         for device, speed in zip(made, speeds, strict=True):
+            device.variables |= {"MESHWIT_FILE_VIEW": "on"} if has_views else {}
             command = f"ip link set lo alias {seconds * statistics.mean(speeds) / speed:.4f}"
             assert device.host.popen(command.split()).wait() == 0
 
@@ -75,7 +76,7 @@ def one_run(options: argparse.Namespace) -> list[Verdict]:
     ]
 
 
-def _serve_ssh(made, folder: Path) -> str:
+def serve_ssh(made, folder: Path) -> str:
     """Start sshd on the other hosts, and return the client's command. It reuses connections."""
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
     for device in made[1:]:
@@ -112,7 +113,7 @@ def unequal_hosts(options: argparse.Namespace) -> list[Verdict]:
         contestants = {"meshwit": partial(run, "each sh work.sh")}
         if shutil.which("sshd") and shutil.which("rsync"):
             hosts = ",".join(["1/:", *(f"1/{device.host.address}" for device in made[1:])])
-            ssh = f"--ssh '{_serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
+            ssh = f"--ssh '{serve_ssh(made, shell.folder.parent)}' -S {hosts} --wd {shell.folder} --trc {{.}}.out"
             contestants["parallel"] = partial(run, f"parallel {ssh} sh {program}")
         rows = measure_latencies(contestants, rounds=options.rounds)
     for row in rows:

@@ -29,28 +29,32 @@ _KEPT_DESCRIPTOR = 200
 _SETTINGS = ("MESHWIT_", "HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR")
 
 
-def use_shared_server(module: str, arguments: "Sequence[str]") -> None:
+def use_shared_server(module: str, arguments: "Sequence[str]", *, is_repeatable: bool = False) -> None:
     """Like `use_server`, with this user's instance of a module, which is started if a peer is running."""
     if not hasattr(_socket, "AF_UNIX") or "MESHWIT_IN_RUN" in os.environ:
         return
     try:
-        use_server(address := _find_address(module), arguments)
+        use_server(address := _find_address(module), arguments, is_repeatable=is_repeatable)
         if not (os.path.isfile(address) and 0 <= time.time() - os.path.getmtime(address) < NO_PEER_S):
             __import__("meshwit.client.launching.server_start", fromlist=["_"]).start_server(address, module)
-            use_server(address, arguments)
+            use_server(address, arguments, is_repeatable=is_repeatable)
     except OSError:
         return
     except KeyboardInterrupt:
         exit_as(-signal.SIGINT)
 
 
-def use_server(address: str, arguments: "Sequence[str]") -> None:
-    """Let a server run a command. Returns only if none has accepted it."""
+def use_server(address: str, arguments: "Sequence[str]", *, is_repeatable: bool = False) -> None:
+    """Let a server run a command. Returns only if none has accepted it, or if it `is_repeatable` and was lost."""
     restore_locale()
     connection: Any = _socket.socket(vars(_socket)["AF_UNIX"])
     try:
         if _submit(connection, address, arguments):
             _await_answer(connection)
+    except (OSError, EOFError):
+        if not is_repeatable:
+            print("meshwit: the process that was running this command has ended", file=sys.stderr)
+            exit_as(255)
     finally:
         connection.close()
 
@@ -81,11 +85,7 @@ def _await_answer(connection: "Any") -> "NoReturn":
             return
 
     caught = catch_signals(forward)
-    try:
-        answer = receive_frame(connection)
-    except (OSError, EOFError):
-        print("meshwit: the process that was running this command has ended", file=sys.stderr)
-        exit_as(255)
+    answer = receive_frame(connection)
     if isinstance(answer, int):
         exit_as(answer)
     for number in caught:

@@ -46,6 +46,7 @@ COMMAND_GROUPS: Final = {
         "run": "Run a script and write its results to files.",
         "each": "Run a program once per input, on all devices.",
         "exec": "Run one command on the best free device.",
+        "make": "Run a Makefile with its recipes on all devices.",
         "render": "Render a Blender scene on all devices.",
         "train": "Run a torchrun script on several devices.",
     },

@@ -27,11 +27,11 @@ def count_unread(pipe: int) -> int:
     return 0 if _IS_WINDOWS else int.from_bytes(_fcntl.ioctl(pipe, _termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
-def peek_pipe(descriptor: int) -> tuple[bytes, bool] | None:
+def peek_pipe(descriptor: int, wait_s: float = 0.0) -> tuple[bytes, bool] | None:
     """What waits in a pipe, without removing it, and whether nothing will follow. None if that is not possible."""
     if sys.platform != "linux" or not stat.S_ISFIFO(os.fstat(descriptor).st_mode):
         return None
-    is_closed = bool(_poll(descriptor, _select.POLLIN, 0) & _select.POLLHUP)
+    is_closed = bool(_poll(descriptor, _select.POLLHUP, wait_s) & _select.POLLHUP)
     if not (unread := count_unread(descriptor)):
         return b"", is_closed
     copy, target = os.pipe()
@@ -48,7 +48,7 @@ def read_available(descriptor: int, size: int = PIPE_BYTES, wait_s: float = 0.0)
     try:
         if _IS_WINDOWS:
             return _start_reader(descriptor).get(timeout=wait_s)
-        return os.read(descriptor, size) if _is_ready(descriptor, wait_s, for_writing=False) else None
+        return os.read(descriptor, size) if is_ready(descriptor, wait_s, for_writing=False) else None
     except (BlockingIOError, queue.Empty):
         return None
     except OSError:
@@ -60,7 +60,7 @@ def write_available(descriptor: int, data: memoryview, wait_s: float) -> int:
     if _IS_WINDOWS or stat.S_ISREG(os.fstat(descriptor).st_mode):
         return os.write(descriptor, data)
     with contextlib.suppress(BlockingIOError):
-        if _is_ready(descriptor, wait_s, for_writing=True):
+        if is_ready(descriptor, wait_s, for_writing=True):
             return os.write(descriptor, data[: _select.PIPE_BUF])
     return 0
 
@@ -96,7 +96,10 @@ def default_signal_options() -> dict[str, Any]:
     return {} if _IS_WINDOWS else {"preexec_fn": reset}
 
 
-def _is_ready(descriptor: int, wait_s: float, *, for_writing: bool) -> bool:
+def is_ready(descriptor: int, wait_s: float, *, for_writing: bool) -> bool:
+    """Whether reading or writing would not block. Always true on Windows."""
+    if _IS_WINDOWS:
+        return True
     if os.isatty(descriptor) and sys.platform == "darwin":  # its `poll` does not support terminals
         return any(_select.select([] if for_writing else [descriptor], [descriptor] if for_writing else [], [], wait_s))
     return bool(_poll(descriptor, _select.POLLOUT if for_writing else _select.POLLIN, wait_s))

@@ -114,3 +114,18 @@ def test_stopping_ends_the_program_and_keeps_its_files(desk, shell, stop):
     shell(f"{AWAIT}{command} >$PWD.log & await up $PWD.log; {stop}; ! wait $!")
     wait_for(lambda: shell.files() == {"f": b"part\n"}, "its file", desk.caller)
     wait_for(lambda: all(job["state"] != "running" for job in desk.caller.get("jobs")), "its end", desk.caller)
+
+
+@pytest.mark.long
+def test_cache(shell):
+    run = "meshwit exec --cache 'read n; echo $n; sort in; date +%N | tee out; echo note >&2'"
+    first = shell(f"echo a >in; seq 2 >lines; {{ {run}; cat - out; }} <lines")
+    again = shell(f"rm out; {{ {run}; cat - out; }} <lines")
+    assert (again.stdout, again.stderr) == (first.stdout, first.stderr)
+    assert shell(f"{run} <lines 2>&1").stdout.endswith("note\n")
+    assert shell(f"echo b >in; {run} <lines 2>&1; {run} <lines").stderr == "note\n"
+    assert shell(f"{run} <lines").stdout.startswith("1\nb\n")
+    late = shell(f"{run}; for n in 5 6; do (sleep 3; echo $n) | {run}; done")
+    assert late.stdout.split("\n")[3:7:3] == ["5", "6"]
+    never_closed = "mkfifo p; command exec <>p; rm p; for n in 1 2; do meshwit exec --cache date +%N; done"
+    assert len(set(shell(never_closed).stdout.split())) == 1

@@ -15,7 +15,7 @@ from meshwit.client.builds.remote_compilation import OBJECT, compile_request
 from meshwit.files.blob_store import BlobStore
 from meshwit.programs.execution import execute
 from meshwit.programs.run_host import RunHost
-from tests.mesh.devices import wait_for
+from tests.programs.compilations import ELSEWHERE, check_warnings_and_headers, summary
 
 SOURCES = {
     "a.h": "#define TWICE(x) ((x) + (x))\n",
@@ -25,14 +25,14 @@ SOURCES = {
     "omp.c": "void f(int *a) {\n#pragma omp parallel for\nfor (int i = 0; i < N; i++) a[i] = i; }\n",
     "bad.c": "int x = ;\n",
 }
-ELSEWHERE = "export MESHWIT_CC_REQUIRES='not home'; "
 
 
-def summary(device, shell):
-    def ended():
-        return [each for each in device.get("jobs") if shell.folder.name in each["name"] and each["state"] != "running"]
-
-    return device.run_ok("logs", wait_for(ended, "the build ends", device)[0]["id"])
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+def test_warnings_quote_the_source_and_precompiled_headers_are_used(elsewhere, pair):
+    check_warnings_and_headers(elsewhere)
+    log = summary(pair[0], elsewhere)
+    assert "2 on d1" in log and "2: a precompiled header" in log, log
 
 
 @pytest.mark.long
@@ -48,8 +48,7 @@ def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compi
     local, files = elsewhere(f"CC={compiler}; {build}"), elsewhere.files()
     done = elsewhere(f"{ELSEWHERE}rm *.o *.d; CC='meshwit-cc {compiler}'; {build}")
     assert elsewhere.files() == files and done.stdout == local.stdout
-    messages = [[line for line in each.stderr.splitlines() if ".c:" in line] for each in (local, done)]
-    assert messages[0] == messages[1] and "unused" in done.stderr
+    assert done.stderr == local.stderr and "unused" in done.stderr
     log = summary(pair[0], elsewhere)
     assert "5 on d1" in log and "2 fell back" in log and "1: the option -march=native" in log, log
 

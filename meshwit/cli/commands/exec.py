@@ -14,6 +14,9 @@ app = CommandLine()
 @app.command("exec", cls=ProgramCommand, no_args_is_help=True, headings={"Failures": "--no-repeat --group"})
 def execute(
     command: Annotated[list[str], Argument("COMMAND", "A program and its arguments, or one line for the shell.")],
+    cache: Annotated[
+        bool, Option("--cache", help="Restore the output and files of an earlier run that had the same inputs.")
+    ] = False,
     include: Annotated[
         list[str] | None, Option("--with", metavar="PATH", help="Also send this to devices without a file view.")
     ] = None,
@@ -40,5 +43,5 @@ def execute(
     """
     with unify_exit_codes():
         options, placement = parse_attached_options(queue, local or ())
-        options = options._replace(include=include or (), allows_repeats=not no_repeat)
+        options = options._replace(include=include or (), allows_repeats=not no_repeat, cache=cache)
         run_command(command, current_invocation(), options, placement, is_live=not group, is_verbose=verbose)

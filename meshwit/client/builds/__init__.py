@@ -1,1 +1,1 @@
-"""The server behind `meshwit-cc`."""
+"""`meshwit make`, and the server behind `meshwit-cc`."""

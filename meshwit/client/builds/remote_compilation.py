@@ -6,6 +6,7 @@ local compilation, except gcc's `-Wmisleading-indentation`.
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import shlex
@@ -33,6 +34,9 @@ _PRAGMA: Final = re.compile(
 """With `-fdirectives-only`, gcc loses what `pop_macro` restores, and the pragmas that expand or define macros."""
 _CHANGES_MACROS: Final = frozenset({b"target", b"optimize"})
 """In C, these define macros such as `__AVX2__` only when gcc also compiles."""
+_PRECOMPILED: Final = "a precompiled header"
+_COLOR: Final = re.compile(rb"\x1b\[[\d;]*[mK]")
+_DIAGNOSTIC: Final = re.compile(rb"(?m)^\S[^\n]*?: \S[^\n]*: .*")
 _probing: Final = threading.Lock()
 
 
@@ -49,6 +53,9 @@ def compile_request(
     with _probing:
         identity = probe_output(probe, environment.get("PATH")) if found else b""
 
+    included = (header for option, header in itertools.pairwise(job.preprocessor) if option == "-include")
+    if any(os.path.exists(os.path.join(folder, header + end)) for header in included for end in (".gch", ".pch")):
+        raise UnusualCommandError(_PRECOMPILED)
     source_words = "-x", job.language, job.source
 
     def run(*options: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
@@ -61,7 +68,9 @@ def compile_request(
         done = preprocess("-frewrite-includes", "-w")
         mode = [f"-fdebug-compilation-dir={folder}", "-nostdinc", "-Wno-unknown-warning-option", "-Wno-gnu-line-marker"]
     elif b"Free Software Foundation" in identity:
-        done, mode = preprocess("-fdirectives-only"), ["-fpreprocessed", "-fdirectives-only"]
+        done, mode = preprocess("-fdirectives-only", "-fpch-preprocess"), ["-fpreprocessed", "-fdirectives-only"]
+        if b"#pragma GCC pch_preprocess" in done.stdout:
+            raise UnusualCommandError(_PRECOMPILED)
         pragmas = _pragmas(done.stdout, folder)
         if done.returncode or pragmas:
             done, mode = preprocess("-C"), ["-fpreprocessed"]
@@ -93,6 +102,22 @@ def compile_request(
         probe=(probe, identity),
     )
     return pack(request, [content], store), done.stderr
+
+
+def reproduce_warnings(
+    compiler: str, job: Compilation, folder: str, environment: Mapping[str, str], remote: bytes
+) -> bytes:
+    """The warnings with the source lines that another device lacks, without generating code again.
+
+    Raises:
+        UnusualCommandError: only the optimizer or the assembler gives some of them.
+    """
+    command = [compiler, *job.preprocessor, "-fsyntax-only", "-x", job.language, job.source]
+    local = subprocess.run(command, cwd=folder, env=environment, input=b"", capture_output=True)
+    wanted, found = (set(_DIAGNOSTIC.findall(_COLOR.sub(b"", text))) for text in (remote, local.stderr))
+    if local.returncode or not wanted or not wanted <= found:
+        raise UnusualCommandError("warnings that need the source")
+    return local.stderr
 
 
 def _rejects_indentation(options: Sequence[str]) -> bool:

@@ -7,72 +7,26 @@ the peer, or when it has been idle for a while.
 from __future__ import annotations
 
 import contextlib
-import marshal
 import os
 import socket
 import sys
 import threading
 import time
-from collections import Counter
 from typing import Final
 
-from meshwit.client.builds.compiler_arguments import UnusualCommandError, parse_compilation
-from meshwit.client.builds.remote_compilation import OBJECT, compile_request
-from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.builds.compiler_arguments import parse_compilation
+from meshwit.client.builds.preprocessed_build import PreprocessedBuild
+from meshwit.client.builds.recipes import BuildStep
+from meshwit.client.builds.view_build import ViewBuild
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.each.run_streams import Placement, RunStreams
-from meshwit.model.display_text import count_text, list_shares
-from meshwit.programs.messages import RunReply, unpack
-from meshwit.workspace.entries import open_content
+from meshwit.client.launching.invocation import LaunchedInvocation, LauncherThreads
+from meshwit.client.launching.server_start import accept_launchers
+from meshwit.peer.control.api import PeerError
+from meshwit.programs.run_preparation import CommandOptions
 from meshwit.workspace.paths import display_path
 
 JOB_IDLE_S: Final = 5.0
-EXIT_IDLE_S: Final = 1800.0
-COMPILE_WITHIN_S: Final = 1800.0
-
-
-class Build:
-    """One job. Raises PeerError and ValueError."""
-
-    def __init__(self, folder: str) -> None:
-        name, requires = (
-            display_path(os.fsencode(os.path.basename(folder))),
-            os.environ.get("MESHWIT_CC_REQUIRES", "mine"),
-        )
-        self._streams = RunStreams(first_peer(), f"build {name}", Placement(requires, duplicates=True), lambda _: None)
-        self._stream = None if self._streams.is_alone else self._streams.stream()
-        self._devices: list[str] = []
-        self._fallbacks: list[str] = []
-
-    def compile(self, folder: str, command: list[str], environment: dict[str, str]) -> tuple[str, bytes, bytes] | None:
-        """The object's name and content, and the warnings; None if the launcher must run the compiler itself."""
-        if self._stream is None:
-            return None
-        try:
-            job, store = parse_compilation(command), self._streams.store
-            request, warnings = compile_request(command[0], job, folder, environment, store)
-            reply = unpack(self._stream.submit(request).result(COMPILE_WITHIN_S), RunReply)
-            if reply.failure or reply.stdout or list(reply.changes) != [OBJECT]:
-                raise UnusualCommandError(f"failed on {reply.device}")
-            with (
-                open_content(reply.changes[OBJECT].content or b"", store) as made,
-                open_content(reply.stderr, store) as stderr,
-            ):
-                answer = job.output, made.read(), warnings + stderr.read()
-        except Exception as reason:
-            self._fallbacks.append(str(reason).partition("\n")[0] or type(reason).__name__)
-            return None
-        self._devices.append(reply.device)
-        return answer
-
-    def end(self) -> None:
-        """Write the summary into the job's log."""
-        if self._stream is not None:
-            shares = f", {list_shares(Counter(self._devices))}" if self._devices else ""
-            causes = "".join(f"; {count:,}: {cause}" for cause, count in Counter(self._fallbacks).most_common())
-            self._stream.report(note=f"{count_text(len(self._devices), 'file')} compiled by the mesh{shares}")
-            self._stream.report(note=f"{len(self._fallbacks):,} fell back to a local compilation{causes}")
-        self._streams.end(cancel=False)
 
 
 class BuildServer:
@@ -80,33 +34,58 @@ class BuildServer:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._build: Build | None = None
+        self._builds: list[ViewBuild | PreprocessedBuild] = []
+        self._folder = ""
         self._used_at = time.monotonic()
 
     def serve(self, listener: socket.socket) -> None:
         """Accept launchers until it is time to exit."""
-        listener.settimeout(1.0)
-        threads: list[threading.Thread] = []
-        while True:
-            with contextlib.suppress(TimeoutError):
-                threads.append(threading.Thread(target=self._serve_connection, args=(listener.accept()[0],)))
-                threads[-1].start()
-            if threads := [each for each in threads if each.is_alive()]:
-                continue
-            idle_s = time.monotonic() - self._used_at
-            if idle_s > JOB_IDLE_S and self._build is not None:
-                self._build.end()
-                self._build = None
-            if idle_s > (EXIT_IDLE_S if first_running() else JOB_IDLE_S):
-                return
+        threads = LauncherThreads(self._compile)
+        for connection in accept_launchers(listener):
+            if connection is not None:
+                threads.serve(connection)
+            elif not threads.is_busy and time.monotonic() - self._used_at > JOB_IDLE_S:
+                while self._builds:
+                    self._builds.pop().end("file")
+        while threads.is_busy:
+            time.sleep(1.0)
 
-    def _serve_connection(self, connection: socket.socket) -> None:
-        with connection, connection.makefile("rb") as asked, contextlib.suppress(Exception):  # it then compiles itself
-            folder, command, environment = marshal.loads(asked.read())
-            with self._lock:
-                build = self._build = self._build or Build(folder)
-            connection.sendall(marshal.dumps(build.compile(folder, command, environment)))
+    def _compile(self, invocation: LaunchedInvocation) -> None:
+        command = invocation.arguments
+        if os.isatty(invocation.streams[2]) and _has_colors(invocation):
+            command = [command[0], "-fdiagnostics-color", *command[1:]]
+        with contextlib.suppress(Exception), open(os.devnull, "rb") as nothing:  # the launcher then compiles
+            if isinstance(build := self._find_build(invocation.folder), PreprocessedBuild):
+                build.compile(command, invocation)
+            else:
+                source = parse_compilation(command).source
+                step = BuildStep(command, invocation.variables, title=source, programs=(command[0],))
+                build.run(step, invocation, nothing.fileno())
+        invocation.become(invocation.arguments, invocation.variables)
         self._used_at = time.monotonic()
+
+    def _find_build(self, folder: str) -> ViewBuild | PreprocessedBuild:
+        with self._lock:
+            if not self._builds or (isinstance(self._builds[-1], ViewBuild) and not os.path.isdir(self._folder)):
+                with contextlib.chdir(folder):
+                    self._builds.append(_start_build(f"build {display_path(os.fsencode(os.path.basename(folder)))}"))
+                self._folder = folder
+            return self._builds[-1]
+
+
+def _start_build(name: str) -> ViewBuild | PreprocessedBuild:
+    peer, requires = first_peer(), os.environ.get("MESHWIT_CC_REQUIRES", "mine")
+    with contextlib.suppress(PeerError):  # the peer may be older
+        streams = RunStreams(peer, name, Placement(requires, is_attached=True), lambda _: None)
+        if streams.has_viewing_peers and not streams.copying:
+            return ViewBuild(streams, CommandOptions())
+    return PreprocessedBuild(RunStreams(peer, name, Placement(requires, duplicates=True), lambda _: None))
+
+
+def _has_colors(invocation: LaunchedInvocation) -> bool:
+    name, variables = os.path.basename(invocation.arguments[0]), invocation.variables
+    is_known = name in ("cc", "c++") or any(part in name for part in ("gcc", "g++", "clang"))
+    return is_known and variables.get("TERM", "dumb") != "dumb" and not variables.get("NO_COLOR")
 
 
 if __name__ == "__main__":

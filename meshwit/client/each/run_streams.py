@@ -44,7 +44,14 @@ from meshwit.reporting.borrowed_work import BorrowedWork
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.requirements.installed_programs import expand_program_names, installed_requirement, undecided_conditions
 from meshwit.requirements.resources import Resources
-from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, CallerView, require_local_paths, require_view
+from meshwit.workspace.file_view.availability import (
+    FILE_VIEW,
+    OBSTACLE,
+    CallerView,
+    explain_copying,
+    require_local_paths,
+    require_view,
+)
 from meshwit.workspace.folder_listing import Audience
 
 if TYPE_CHECKING:
@@ -110,6 +117,7 @@ class RunStreams:
         outdated: the devices of the release whose copies reveal little about a run.
         has_home: False if this device is known not to meet the job's requirements.
         home_obstacle: why this device cannot mount a view, if its peer knows.
+        has_viewing_peers: another device of the owner can run attached programs in a view.
         copying: the other devices that may get runs but use no view, with the reasons, if the job offers one.
     """
 
@@ -157,6 +165,11 @@ class RunStreams:
     def _survey(self, members: Sequence[PeerView]) -> None:
         view = self.folder.view
         self.copying = list_copying(self._placement.requires, members, view.arch) if view else {}
+        others = (member for member in members if member.own and not member.me and member.state == "alive")
+        self.has_viewing_peers = view is not None and any(
+            ATTACHED_PROGRAMS in member.capabilities and not explain_copying(member.capabilities, view.arch)
+            for member in others
+        )
         self._surveyed_at = time.monotonic()
 
     @property

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import itertools
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -20,13 +21,16 @@ from meshwit.client.task_errors import StreamEndedError
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.model.item_labels import describe_input
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.protocol.items import RunningQuery
+from meshwit.peer.protocol.items import ItemOutput, RunningQuery
 from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.commits.recovery import recovery_after_kill
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
+
+QUEUED_S: Final = 1.0
+"""Other devices may be resting, or busy with other jobs. If lower, runs are withdrawn on their way there."""
 
 
 class LocalFallbackError(Exception):
@@ -67,13 +71,13 @@ class AttachedJob:
         relay: StreamRelay,
         *,
         title: str,
-        away: bool = False,
-        on_reply: Callable[[RunReply], object] = lambda _: None,
+        is_idle_here: Callable[[], bool] | None = None,
+        on_reply: Callable[[], object] = lambda: None,
     ) -> int:
         """Run a shell command until an attempt counts, and apply its changes. Returns the status of `relay.finish`.
 
         Args:
-            away: its first attempt is for another device.
+            is_idle_here: if given, it is for another device, and falls back if it waits there while this is true.
             on_reply: is called as soon as an attempt has ended.
 
         Raises:
@@ -87,12 +91,17 @@ class AttachedJob:
             if relay.is_interrupted:
                 return relay.invocation.signal_status
             prepared = self._prepare(command, relay, outcome)
-            stream = self._choose_stream(prepared, away=away)
+            stream = self._choose_stream(prepared, away=is_idle_here is not None)
             with self._explaining_errors(relay, outcome):
-                packed = self._await_attempt(prepared, stream, label, relay)
+                packed = prepared.restored or self._await_attempt(prepared, stream, label, relay, is_idle_here)
             if packed is None or (self._is_build and relay.is_interrupted):
                 return relay.invocation.signal_status
-            on_reply(reply := unpack(packed, RunReply))
+            on_reply()
+            reply = unpack(packed, RunReply)
+            if prepared.restored:
+                stream.report(uncounted=-1)
+            elif relay.stdin.has_streamed:
+                prepared = prepared._replace(wants_cache=False)
             try:
                 self._check_reply(reply, relay)
                 outcome = self._settle(prepared, packed, reply, label.number)
@@ -100,7 +109,9 @@ class AttachedJob:
             except LocalFallbackError as cause:
                 stream.report(uncounted=1, note=f"run {label.number} {cause}; it is repeated in place")
                 raise
-            if isinstance(outcome, RunCourse):
+            if isinstance(outcome, RunCourse) and relay.is_interrupted and not self._is_build:
+                self._settlement.keep_leftovers(packed)  # such as a checkpoint
+            elif isinstance(outcome, RunCourse):
                 stream.report(uncounted=1, note=f"run {label.number} {outcome.cause}; it is repeated")
         self._count(label, outcome.reply)
         status = relay.finish(outcome.reply, self._streams.store)
@@ -115,8 +126,9 @@ class AttachedJob:
             for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
                 with contextlib.suppress(OSError, ValueError):
                     self._settlement.keep_leftovers(packed)
-        if self._recovery is not None:
-            self._recovery.close()
+        with self._lock:  # a run may be applying its changes
+            if self._recovery is not None:
+                self._recovery.close()
 
     def _prepare(self, command: str, relay: StreamRelay, course: RunCourse) -> PreparedRun:
         self._folder.refresh()  # local processes may have changed any file
@@ -127,7 +139,10 @@ class AttachedJob:
         if not prepared.has_view:
             self._fall_back(relay, "names a path of this device")
         request = msgspec.structs.replace(unpack(prepared.packed, RunRequest), attachment=relay.attach())
-        return prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
+        prepared = prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
+        if not prepared.wants_cache or relay.stdin.has_streamed or relay.stdin.has_pending:
+            return prepared._replace(wants_cache=False)
+        return self._settlement.look_up(prepared, self._streams.variables, self._streams)
 
     def _choose_stream(self, prepared: PreparedRun, *, away: bool) -> Stream:
         is_sent_home = prepared.course.place > RunPlace.ANYWHERE and self._policy.has_home
@@ -136,15 +151,38 @@ class AttachedJob:
         means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
         return self._streams.stream(away=away, means=means if prepared.has_view else FileMeans.COPY)
 
-    def _await_attempt(self, prepared: PreparedRun, stream: Stream, label: ItemLabel, relay: StreamRelay) -> Any:
+    def _await_attempt(
+        self,
+        prepared: PreparedRun,
+        stream: Stream,
+        label: ItemLabel,
+        relay: StreamRelay,
+        is_idle_here: Callable[[], bool] | None,
+    ) -> Any:
         """The packed reply; None if a signal has ended the wait."""
         self._unfinished.add(label.number)
         future = stream.submit_many([prepared.packed], labels=[label])[0]
-        if not relay.follow(future, partial(self._read_running, label.number)):
+        due = time.monotonic() + QUEUED_S
+
+        def check_queue() -> None:
+            nonlocal due
+            if is_idle_here and time.monotonic() > due and is_idle_here():
+                self._withdraw(label.number)
+                due = time.monotonic() + QUEUED_S
+
+        if not relay.follow(future, partial(self._read_running, label.number), check_queue):
+            self._withdraw(label.number)
             return None
         if not self.main.has_ended:
             self._unfinished.discard(label.number)
         return future.result()
+
+    def _withdraw(self, number: int) -> None:
+        """Fail a run unless it has started."""
+        peer, route = self._streams.peer, f"jobs/{self._streams.job}"
+        with contextlib.suppress(PeerError):
+            if peer and peer.call(f"{route}/item-output", ItemOutput, {"number": number}).item.state == "waiting":
+                peer.call(f"{route}/steer-item", object, {"action": "skip", "number": number})
 
     def _read_running(self, number: int, cursor: OutputCursor) -> OutputChunk | None:
         self._has_started |= bool(cursor.attempt)

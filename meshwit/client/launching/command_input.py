@@ -12,7 +12,7 @@ import stat
 import tempfile
 from typing import Final
 
-from meshwit.system.standard_streams import PIPE_BYTES, is_typed_for, peek_pipe, read_available
+from meshwit.system.standard_streams import PIPE_BYTES, is_ready, is_typed_for, peek_pipe, read_available
 
 WHOLE_BYTES_MAX: Final = 64 * 10**6
 """A larger file is streamed, so the command cannot seek in it."""
@@ -25,11 +25,14 @@ _WRITER_S: Final = 0.002
 class CommandInput:
     """Reads a descriptor on behalf of a process. Raises OSError.
 
+    Args:
+        wait_s: for the writer of a pipe to finish.
+
     Attributes:
         whole: all of the input, if it is known from the start. Otherwise it is streamed.
     """
 
-    def __init__(self, descriptor: int, pid: int) -> None:
+    def __init__(self, descriptor: int, pid: int, *, wait_s: float = 0.0) -> None:
         self._descriptor, self._pid = descriptor, pid
         self._spool = tempfile.SpooledTemporaryFile(2 * PIPE_BYTES)  # noqa: SIM115
         self._size = self._taken = 0
@@ -43,13 +46,23 @@ class CommandInput:
                 self.whole = self._read_file(self._file_start, -1)
         elif status.st_ino and os.path.samestat(status, os.stat(os.devnull)):
             self.whole = b""
-        elif (peeked := peek_pipe(descriptor)) and peeked[1]:
+        elif (peeked := peek_pipe(descriptor, wait_s)) and peeked[1]:
             self.whole = peeked[0]
 
     @property
     def is_consumed(self) -> bool:
         """Whether a part of it is no longer available from the descriptor."""
         return self._taken > 0
+
+    @property
+    def has_streamed(self) -> bool:
+        """Whether the command may have seen input, or its end, that was not `whole`."""
+        return self.whole is None and (self._size > 0 or self._has_ended or self._file_start is not None)
+
+    @property
+    def has_pending(self) -> bool:
+        """Whether it would see such input at once."""
+        return self.whole is None and is_ready(self._descriptor, 0.0, for_writing=False)
 
     @property
     def is_dialogue(self) -> bool:

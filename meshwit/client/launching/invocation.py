@@ -9,10 +9,12 @@ import signal
 import socket
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from meshwit import launcher
+from meshwit.client.errors import ExitCode
+from meshwit.model.display_text import one_line
 from meshwit.system import SYSTEM
 
 _adopted: Final[list[Invocation]] = []
@@ -48,8 +50,8 @@ class Invocation:
 
     def warn(self, message: str) -> None:
         """Write a line to its stderr."""
-        with contextlib.suppress(OSError):
-            os.write(self.streams[2], f"meshwit: {message}\n".encode(errors="backslashreplace"))
+        with contextlib.suppress(OSError, IndexError):
+            os.write(self.streams[2], f"meshwit: {one_line(message, 2000)}\n".encode(errors="backslashreplace"))
 
     def exit(self, status: int) -> None:
         """End it with an exit code, or by a signal if the status is negative."""
@@ -99,7 +101,7 @@ class LaunchedInvocation(Invocation):
 
     def exit(self, status: int) -> None:
         """As for any invocation. Only the first answer counts."""
-        self._answer(status)
+        self._answer(int(status))
 
     def become(self, arguments: Sequence[str], variables: Mapping[str, str], *, waits: bool = False) -> None:
         """As for any invocation. If it `waits`, it returns when the program has ended."""
@@ -132,6 +134,38 @@ class LaunchedInvocation(Invocation):
                 self.add_signal(signal.Signals(number[0]).name)
         self.add_signal("SIGKILL")
         self._closed.set()
+
+
+class LauncherThreads:
+    """Calls a function with each launcher, on a thread. An exception fails the launcher's command."""
+
+    def __init__(self, handle: Callable[[LaunchedInvocation], None]) -> None:
+        self._handle = handle
+        self._open: set[socket.socket] = set()
+        self._room = threading.Semaphore(SYSTEM.open_files_max() // 6)  # each takes four descriptors
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a launcher is being served."""
+        return bool(self._open)
+
+    def serve(self, connection: socket.socket) -> None:
+        """Start to serve a launcher, as soon as there is room for it."""
+        self._room.acquire()
+        self._open.add(connection)
+        threading.Thread(target=self._serve, args=(connection,), name="meshwit launcher", daemon=True).start()
+
+    def _serve(self, connection: socket.socket) -> None:
+        try:
+            with contextlib.suppress(OSError, EOFError), contextlib.closing(LaunchedInvocation(connection)) as launched:
+                try:
+                    self._handle(launched)
+                except Exception as error:
+                    launched.warn(str(error) or type(error).__name__)
+                    launched.exit(ExitCode.EACH_ERROR)
+        finally:
+            self._open.remove(connection)
+            self._room.release()
 
 
 def current_invocation() -> Invocation:

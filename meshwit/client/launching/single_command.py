@@ -26,6 +26,8 @@ from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 OF_LOCAL_PROCESS: Final = re.compile(r"/dev/tty\b|/(dev|proc/self)/fd/(?![012]\b)\d+")
 """Its terminal and its further descriptors, such as those of `<(...)`."""
 NOT_FOUND: Final = 127
+PIPE_WAIT_S: Final = 0.5
+"""The cache needs all of stdin in advance. A pipe that is never closed costs every call this time."""
 
 
 def run_command(
@@ -68,10 +70,11 @@ def _run_job(
     is_live: bool,
     is_verbose: bool,
 ) -> int:
+    wait_s = PIPE_WAIT_S if options.cache else 0.0
     with (
         streams.use_local_processes(),
         contextlib.closing(AttachedJob(streams, options)) as job,
-        contextlib.closing(CommandInput(invocation.streams[0], invocation.pid)) as stdin,
+        contextlib.closing(CommandInput(invocation.streams[0], invocation.pid, wait_s=wait_s)) as stdin,
     ):
         invocation.catch_signals()
         job.main.report(total=1, note=f"runs in {os.getcwd()}")

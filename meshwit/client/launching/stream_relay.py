@@ -44,7 +44,7 @@ class StreamRelay:
         out, err = map(os.fstat, invocation.streams[1:])
         self._is_merged = bool(out.st_ino) and os.path.samestat(out, err)
         self._outputs = [CommandOutput(descriptor, self._has_died) for descriptor in invocation.streams[1:]]
-        self._key, self._is_misprinted = "", False
+        self._key, self._spent_signals, self._is_misprinted = "", 0, False
         self._future: Future[Any] | None = None
         self._ask: Callable[[OutputCursor], OutputChunk | None] = lambda _: None
         self._restart("")
@@ -61,6 +61,8 @@ class StreamRelay:
 
     def attach(self) -> RunAttachment:
         """The terms of the next attempt."""
+        if self._key:  # a program that has only just started would not survive them
+            self._spent_signals = sum(name.startswith("SIGUSR") for name in self.invocation.signals)
         self._key = secrets.token_hex(16)
         self._restart("")
         return RunAttachment(
@@ -70,7 +72,9 @@ class StreamRelay:
             output_bytes_max=WINDOW_BYTES if self._is_live else None,
         )
 
-    def follow(self, future: Future[Any], ask: Callable[[OutputCursor], OutputChunk | None]) -> bool:
+    def follow(
+        self, future: Future[Any], ask: Callable[[OutputCursor], OutputChunk | None], on_tick: Callable[[], None]
+    ) -> bool:
         """Relay until an attempt has ended. False if it was interrupted, and is not running anywhere."""
         self._future, self._ask = future, ask
         future.add_done_callback(self.invocation.wakeups.put)
@@ -81,6 +85,7 @@ class StreamRelay:
             if future.done():
                 return True
             delay_s = min(POLL_S_MAX, max(POLL_S_MIN, 1.5 * delay_s))
+            on_tick()
             if not (self._is_live or self.stdin.whole is None or self.invocation.signals):
                 continue
             before = self._cursor, self._sent
@@ -139,7 +144,7 @@ class StreamRelay:
         return ProgramControl(
             self._key,
             self._sent,
-            signals=tuple(self.invocation.signals),
+            signals=tuple(self.invocation.signals[self._spent_signals :]),
             output_bytes_max=sum(self._cursor.offsets) + WINDOW_BYTES if is_paced else None,
             closed=tuple(place for place, output in enumerate(self._outputs) if output.is_broken),
         )

@@ -1,0 +1,87 @@
+"""Decides from the text of a build step whether it may leave this device, and writes it as one command. Pure."""
+
+from __future__ import annotations
+
+import enum
+import os
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from meshwit.client.builds.make_hook import POSIX_SHELLS
+from meshwit.programs.shell_syntax import ShellScanner
+
+_TRIVIAL: Final = re.compile(
+    r"[:\[}]|\[\[|basename|case|cat|cd|chmod|cmp|cp|dirname|done|echo|esac|exit|export|false|fi|for|install|ln|ls|mkdir|"
+    r"mv|printf|pwd|rm|rmdir|set|test|touch|true|unset|"
+    r"cmake (-S.*|-P .*cmake_clean.*)|"
+    r"cmake -E (cmake_(depends|echo|progress|symlink)|copy|create_|echo|make_dir|re|rm|touch).*"
+)
+"""They compute next to nothing."""
+_STARTS_BUILD: Final = re.compile(r"(g|re)?make|meshwit(-cc)?|cmake --build.*")
+_OF_THIS_PROCESS: Final = re.compile(r"=jobserver\b|/dev/tty\b|/dev/fd/|[<>]&[3-9]")
+_OF_THIS_DEVICE: Final = re.compile(r"kill(all)?|pkill|pgrep|sudo|doas|docker|podman|systemctl|xdg-open")
+_OF_THIS_PROCESSOR: Final = re.compile(r"(arch|tune|cpu)=native|-xHost")
+_PARALLELISM: Final = re.compile(r"(^|(?<!\\) )(-j\d*|--jobserver-\S+)(?= |$)")
+_OF_TERMINAL: Final = ("MAKE_TERMOUT", "MAKE_TERMERR")
+
+
+class StepKind(enum.Enum):
+    """Where a step may run."""
+
+    IMMEDIATE = enum.auto()
+    """Here, without a slot: it is trivial, or waits for other steps."""
+    LOCAL = enum.auto()
+    PORTABLE = enum.auto()
+
+
+class BuildStep(NamedTuple):
+    """One line of a recipe, or one compilation.
+
+    Attributes:
+        variables: those that it gets on the mesh.
+        programs: steps with the same ones are expected to take about as long.
+    """
+
+    arguments: Sequence[str]
+    variables: Mapping[str, str]
+    title: str
+    programs: tuple[str, ...]
+    kind: StepKind = StepKind.PORTABLE
+
+
+def classify_recipe(call: Sequence[str], variables: Mapping[str, str]) -> tuple[StepKind, tuple[str, ...]]:
+    """The kind and the programs of a line, given with its shell."""
+    *shell, line = call
+    is_posix = any(os.path.basename(word) in POSIX_SHELLS for word in shell)
+    programs = _list_programs(line) if is_posix else (shell[0],)
+    if all(map(_TRIVIAL.fullmatch, programs)) or any(map(_STARTS_BUILD.fullmatch, programs)):
+        return StepKind.IMMEDIATE, programs
+    is_local = (
+        _OF_THIS_PROCESS.search(line)
+        or any(map(_OF_THIS_DEVICE.fullmatch, programs))
+        or any(map(_OF_THIS_PROCESSOR.search, (line, *variables.values())))
+    )
+    return StepKind.LOCAL if is_local else StepKind.PORTABLE, programs
+
+
+def _list_programs(line: str) -> tuple[str, ...]:
+    words, programs = ShellScanner().feed(line).words(), []
+    for place, word in enumerate(words):
+        if word.is_program:
+            name = os.path.basename(word.text)
+            mode = [following.text for following in words[place + 1 : place + 3]] if name == "cmake" else []
+            programs.append(" ".join([name, *mode]))
+    return tuple(programs)
+
+
+def write_command(step: BuildStep, folder: str, umask: int, job_variables: Mapping[str, str]) -> str:
+    """A command that runs the step in its own folder and with its own variables, apart from make's jobserver."""
+    wanted = {name: value for name, value in step.variables.items() if name not in _OF_TERMINAL}
+    wanted |= {name: _PARALLELISM.sub("", wanted[name]) for name in ("MAKEFLAGS", "MFLAGS") if name in wanted}
+    present = {**job_variables, "PWD": None}
+    removed = [f"-u{name}" for name in sorted(present.keys() - wanted.keys())]
+    changed = [f"{name}={value}" for name, value in sorted(wanted.items()) if present.get(name) != value]
+    words = shlex.join([*removed, "--", *changed, *step.arguments])
+    return f"cd {shlex.quote(folder)} && umask {umask:03o} && exec /usr/bin/env {words}"

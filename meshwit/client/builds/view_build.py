@@ -1,0 +1,121 @@
+"""Runs the steps of one build: in file views on the mesh, or by their own launchers."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections import Counter
+from typing import Final
+
+from meshwit.bench.cores import usable_cores
+from meshwit.client.builds.recipes import BuildStep, StepKind, write_command
+from meshwit.client.builds.step_slots import SlotClaim, StepSlots
+from meshwit.client.each.inputs import COMMAND_BYTES_MAX
+from meshwit.client.each.run_streams import FileMeans, RunStreams
+from meshwit.client.launching.attached_job import AttachedJob, LocalFallbackError
+from meshwit.client.launching.command_input import CommandInput
+from meshwit.client.launching.invocation import LaunchedInvocation
+from meshwit.client.launching.stream_relay import StreamRelay
+from meshwit.model.display_text import count_text, list_shares
+from meshwit.programs.run_preparation import CommandOptions
+
+SLOT_VARIABLE: Final = "_MESHWIT_SLOT"
+"""The launcher whose slot a process uses. A step that turns out to start further steps gives its slot up."""
+
+
+class ViewBuild:
+    """One job. Thread-safe. Raises PeerError and ValueError.
+
+    Attributes:
+        slots: of all devices together, at the start.
+        fallbacks: for each step that came back from the mesh, the cause; it completes "it ...".
+    """
+
+    def __init__(self, streams: RunStreams, options: CommandOptions) -> None:
+        self.fallbacks: list[str] = []
+        self._streams, self._job = streams, AttachedJob(streams, options, is_build=True)
+        self._prefers_launchers = streams.has_home and not options.cache
+        members = streams.peer.peers() if streams.peer else []
+        here = max(1, next((member.slots for member in members if member.me), usable_cores()))
+        self._slots = StepSlots(here, self._count_away)
+        self.slots = max(self._job.main.slots, here + self._count_away() if self._prefers_launchers else 1)
+        self._holders: dict[str, SlotClaim] = {}
+        self._local: list[StepKind] = []
+
+    def run(self, step: BuildStep, invocation: LaunchedInvocation, stdin: int) -> None:
+        """Run a step, and answer its launcher. Raises as `AttachedJob.run`."""
+        if self._job.main.has_ended:
+            self._job.main.submit(None).result()  # raises why it has ended
+        if parent := self._holders.get(invocation.variables.get(SLOT_VARIABLE, "")):
+            self._slots.release(parent)
+        if step.kind is StepKind.IMMEDIATE:
+            self._local.append(step.kind)
+            invocation.become(step.arguments, invocation.variables)
+            return
+        with contextlib.closing(CommandInput(stdin, invocation.pid)) as source:
+            has_input = source.whole != b""  # make gives its stdin to one recipe at a time, which may ask a question
+            relay = StreamRelay(invocation, source, is_live=has_input)
+            may_leave = step.kind is StepKind.PORTABLE and not (has_input and self._prefers_launchers)
+            try:
+                if may_leave and not self._prefers_launchers:
+                    invocation.exit(self._job.run(self._write(step, invocation), relay, title=step.title))
+                else:
+                    self._run_in_slot(step, invocation, relay, may_leave=may_leave)
+            except LocalFallbackError as cause:
+                self.fallbacks.append(str(cause))
+                self._run_in_slot(step, invocation, relay, may_leave=False)
+
+    def summarize(self, noun: str) -> list[str]:
+        """Where the steps have run; nothing if all were trivial."""
+        trivial = self._local.count(StepKind.IMMEDIATE)
+        devices = self._job.devices + Counter({self._streams.home or "this device": len(self._local) - trivial})
+        lines = [f"{count_text(devices.total(), noun)}: {list_shares(devices)}"] if devices else []
+        if self.fallbacks:
+            lines.append(f"{len(self.fallbacks):,} came back to this device; the first {self.fallbacks[0]}")
+        return lines
+
+    def end(self, noun: str) -> None:
+        """End the job, with the summary in its log."""
+        for line in self.summarize(noun):
+            self._job.main.report(note=line)
+        self._job.close()
+
+    def _run_in_slot(
+        self, step: BuildStep, invocation: LaunchedInvocation, relay: StreamRelay, *, may_leave: bool
+    ) -> None:
+        claim, name = SlotClaim(step.programs, may_leave), str(invocation.pid)
+        try:
+            self._slots.acquire(claim, lambda: bool(invocation.signals))
+            if invocation.signals:
+                invocation.exit(invocation.signal_status)
+            elif claim.is_away:
+                status = self._job.run(
+                    self._write(step, invocation),
+                    relay,
+                    title=step.title,
+                    is_idle_here=lambda: self._slots.is_idle_here,
+                    on_reply=lambda: self._slots.release(claim),
+                )
+                invocation.exit(status)
+            else:
+                self._holders[name] = claim
+                self._local.append(step.kind)
+                invocation.become(step.arguments, invocation.variables | {SLOT_VARIABLE: name}, waits=True)
+        finally:
+            self._holders.pop(name, None)
+            self._slots.release(claim)
+
+    def _write(self, step: BuildStep, invocation: LaunchedInvocation) -> str:
+        variables = {name: value for name, value in step.variables.items() if name != SLOT_VARIABLE}
+        command = write_command(
+            step._replace(variables=variables), invocation.folder, invocation.umask, self._streams.variables
+        )
+        if len(os.fsencode(command)) > COMMAND_BYTES_MAX or "=" in step.arguments[0]:
+            raise LocalFallbackError("does not fit into one command")
+        return command
+
+    def _count_away(self) -> int:
+        if not self._prefers_launchers or self._streams.is_alone or self._job.main.has_ended:
+            return 0
+        stream = self._streams.stream(away=True, means=FileMeans.VIEW)
+        return 0 if stream.has_ended else stream.slots
