@@ -8,7 +8,6 @@ from __future__ import annotations
 import gc
 import importlib
 import os
-import signal
 import socket
 import sys
 from typing import TYPE_CHECKING, Final
@@ -19,6 +18,8 @@ from meshwit.client.launching.server_start import accept_launchers
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+COMMANDS_MAX: Final = 64
+"""Further launchers wait. More would use up the connections of the control API."""
 _PRELOADED: Final = (
     "meshwit.client.connection.control_client",
     "meshwit.client.executor.remote_streams",
@@ -33,13 +34,17 @@ def serve(listener: socket.socket) -> None:
     for name in _PRELOADED:
         importlib.import_module(name)
     gc.freeze()
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    for connection in filter(None, accept_launchers(listener)):
+    running = 0
+    for connection in accept_launchers(listener):
+        while running and os.waitpid(-1, 0 if running >= COMMANDS_MAX else os.WNOHANG)[0]:
+            running -= 1
+        if connection is None:
+            continue
+        running += 1
         with connection:
             if not os.fork():
                 try:
                     listener.close()
-                    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
                     _run(LaunchedInvocation(connection))
                 finally:
                     os._exit(0)

@@ -36,6 +36,7 @@ LINES = {
 VIEW_LINES = {
     "closed reader": "env --default-signal $X yes | head -n 1; echo ${PIPESTATUS[0]}",
     "blocked reader": """mkfifo p; command exec 3<>p; rm p; $X yes >&3 & read <&3; kill $!; wait $!; echo $?""",
+    "one slot": "seq 1000000 | $X cat | cat | $X cksum",
     "locale": "unset LC_ALL LANG LC_CTYPE; printf 'é' | $X wc -m",
     "terminal": """printf 'a\\nb\\n' | X=$X SHELL=/bin/sh script -qec '$X sort -r -o f' /dev/null >/dev/null; cat f""",
 }
@@ -46,7 +47,7 @@ REPEATED = """echo old >in; (await up $PWD.log; echo new >in) &
 
 @pytest.fixture(scope="module")
 def desk():
-    with desk_of(2, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=False)) as made:
+    with desk_of(2, "--slots", "1", prepare=lambda desk: desk.configure(desk.devices[1], is_bare=False)) as made:
         yield made
 
 

@@ -79,7 +79,7 @@ def test_like_make(shell, name):
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["recursive", "stdin"])
 def test_like_make_in_free_slots(shell, name):
-    assert "on d0" in compare(shell, MAKEFILES[name], "meshwit make")
+    assert re.fullmatch(r"meshwit: .* on d0\n", compare(shell, MAKEFILES[name], "meshwit make"))
 
 
 def test_without_a_view(tmp_path):

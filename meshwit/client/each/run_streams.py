@@ -349,7 +349,7 @@ class RunStreams:
             duplicates=duplicates,
             queue=queue,
         )
-        on_event = (lambda _: None) if devices == "home" else self._show
+        on_event = (lambda _: None) if devices.endswith("home") else self._show
         return remote_streams.open_stream(self.peer, asked, Codec([self.store.wire_type()]), on_event)
 
     def _show(self, event: StreamEvent) -> None:

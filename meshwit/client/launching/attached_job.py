@@ -213,9 +213,11 @@ class AttachedJob:
             return outcome
 
     def _check_reply(self, reply: RunReply, relay: StreamRelay) -> None:
+        if reply.observations is None or reply.observations.fault:  # it has worked in place, or will be discarded
+            return
         if reply.left_processes:
             self._fall_back(relay, "left processes running")
-        if reply.failure and self._policy.has_home and not (reply.observations and reply.observations.fault):
+        if reply.failure and self._policy.has_home:
             self._fall_back(relay, f"failed on {reply.device}")
 
     def _check_outcome(self, outcome: SettledRun | RunCourse, relay: StreamRelay) -> None:

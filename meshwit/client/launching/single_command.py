@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from meshwit.client.device.in_process_peer import in_process_peer
@@ -15,12 +16,14 @@ from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.launching.attached_job import AttachedJob
 from meshwit.client.launching.command_input import CommandInput
 from meshwit.client.launching.invocation import Invocation
+from meshwit.client.launching.shell_pipelines import is_piped_to_exec
 from meshwit.client.launching.stream_relay import StreamRelay
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.process import shell_arguments
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.requirements.resources import NO_RESOURCES
+from meshwit.system.standard_streams import is_ready
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 
 OF_LOCAL_PROCESS: Final = re.compile(r"/dev/tty\b|/(dev|proc/self)/fd/(?![012]\b)\d+")
@@ -50,6 +53,7 @@ def run_command(
         if is_restricted:
             raise ValueError(f"{found[0]} exists only in this process: use a file or stdin instead")
     else:
+        _await_upstream(invocation)
         with in_process_peer():
             warn = invocation.warn if is_verbose or os.isatty(2) else lambda _: None
             streams = open_job_streams(command, options, placement, warn, here=False, kind="exec")
@@ -59,6 +63,13 @@ def run_command(
         invocation.become(shell_arguments(command, variables.get("PATH")) if is_line else words, variables)
     else:
         invocation.exit(int(status))
+
+
+def _await_upstream(invocation: Invocation) -> None:
+    has_input = partial(is_ready, invocation.streams[0], for_writing=False)
+    if not has_input(0.0) and is_piped_to_exec(invocation.pid, upstream=True):
+        while not (has_input(0.1) or invocation.signals):
+            pass
 
 
 def _run_job(

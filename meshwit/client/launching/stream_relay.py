@@ -19,6 +19,7 @@ from meshwit.client.errors import ExitCode
 from meshwit.client.launching.command_input import CommandInput
 from meshwit.client.launching.command_output import CommandOutput
 from meshwit.client.launching.invocation import Invocation
+from meshwit.client.launching.shell_pipelines import is_piped_to_exec
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.files.program_control import ProgramControl, ProgramProgress
 from meshwit.programs.messages import RunAttachment, RunReply
@@ -43,8 +44,9 @@ class StreamRelay:
         self.invocation, self.stdin, self._is_live = invocation, stdin, is_live
         out, err = map(os.fstat, invocation.streams[1:])
         self._is_merged = bool(out.st_ino) and os.path.samestat(out, err)
-        self._outputs = [CommandOutput(descriptor, self._has_died) for descriptor in invocation.streams[1:]]
+        self._outputs = [CommandOutput(descriptor, self._handle_stall) for descriptor in invocation.streams[1:]]
         self._key, self._spent_signals, self._is_misprinted = "", 0, False
+        self._feeds_exec: bool | None = None
         self._future: Future[Any] | None = None
         self._ask: Callable[[OutputCursor], OutputChunk | None] = lambda _: None
         self._restart("")
@@ -118,18 +120,24 @@ class StreamRelay:
         for output in self._outputs:
             output.stream.restart()
 
-    def _exchange(self) -> bool:
-        """One round trip. False if the program is not running."""
+    def _send(self) -> OutputChunk | None:
+        """One round trip. None if the program is not running."""
         control, used = self._describe_control(), self._progress.stdin_used
         if self._cursor.attempt and self.stdin.whole is None and self._sent < used + WINDOW_BYTES:
             data, is_last = self.stdin.read(self._sent, used)
             control = replace(control, stdin=data, is_last=is_last)
         chunk = self._ask(replace(self._cursor, control=control))
         if chunk is None or chunk.progress is None:
-            return False
+            return None
         if chunk.cursor.attempt == self._cursor.attempt:
-            self._sent += len(control.stdin)
-        else:
+            self._sent, self._progress = self._sent + len(control.stdin), chunk.progress
+        return chunk
+
+    def _exchange(self) -> bool:
+        """Also print the answer. False if there is none."""
+        if (chunk := self._send()) is None or chunk.progress is None:
+            return False
+        if chunk.cursor.attempt != self._cursor.attempt:
             self._restart(chunk.cursor.attempt)
         self._progress, offsets = chunk.progress, list(self._cursor.offsets)
         for place, (output, data) in enumerate(zip(self._outputs, (chunk.stdout, chunk.stderr), strict=True)):
@@ -140,7 +148,7 @@ class StreamRelay:
         return True
 
     def _describe_control(self) -> ProgramControl:
-        is_paced = all(map(self._prints_early, self._outputs))
+        is_paced = not self._feeds_exec and all(map(self._prints_early, self._outputs))
         return ProgramControl(
             self._key,
             self._sent,
@@ -157,14 +165,17 @@ class StreamRelay:
         is_unreliable = self._progress.in_partial_copy and not self.stdin.is_dialogue
         return self._is_live and not (is_unreliable and self._is_data(output))
 
-    def _has_died(self) -> bool:
-        """Signals must work while the output is blocked."""
-        if not self.invocation.signals:
-            return False
-        if self._future is not None and not self._future.done():
-            self._ask(replace(self._cursor, control=self._describe_control()))
-            return False
-        return self.is_interrupted
+    def _handle_stall(self) -> bool:
+        """Keep stdin and signals flowing while the output is blocked. True if the rest of it is not wanted."""
+        if self._future is None or self._future.done():
+            return self.is_interrupted
+        if self._feeds_exec is None:
+            self._feeds_exec = is_piped_to_exec(self.invocation.pid, upstream=False)
+        sent = -1
+        while sent < self._sent:
+            sent = self._sent
+            self._send()
+        return False
 
     def _report_contradiction(self, output: CommandOutput) -> None:
         self._is_misprinted |= self._is_data(output)
