@@ -42,7 +42,7 @@ MAKEFILES = {
     "daemon": "a:\n\tseq 1\n\t@sleep 500 >/dev/null 2>&1 & echo $$! >pid\n\tkill `cat pid`; rm pid\n",
 }
 PROJECTS = {
-    "mawk": "./configure CFLAGS=-O0 && $M -j && make check",
+    "mawk": "./configure CFLAGS=-O0 && $M -j --requires 'not home' && make check",
     "libsigsegv": "./configure CFLAGS=-O0 && $M -j && $M -j check",
     "cjson": "cmake -B build && $M -j -C build && make -C build test",
 }

@@ -90,6 +90,8 @@ def _run_job(arguments: Sequence[str], streams: RunStreams, options: CommandOpti
             launcher.catch_signals(partial(_forward, make))
     for line in (summary := build.summarize("command")):
         print_message(line)
+    if summary and (options.cache or build.fallbacks):
+        print_message(f"for details: meshwit explain {streams.job or streams.folder.token}")
     if summary and not parallel.is_set() and build.slots > 1:
         print_message(f"make ran one recipe at a time; with -j it uses all {build.slots} slots")
     return make.returncode

@@ -10,8 +10,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from meshwit.client.builds.make_hook import POSIX_SHELLS
+from meshwit.programs.messages import HOME_VARIABLE
 from meshwit.programs.shell_syntax import ShellScanner
 
+SLOT_VARIABLE: Final = "_MESHWIT_SLOT"
+"""The launcher whose slot a process uses. A step that turns out to start further steps gives its slot up."""
 _TRIVIAL: Final = re.compile(
     r"[:\[}]|\[\[|basename|case|cat|cd|chmod|cmp|cp|dirname|done|echo|esac|exit|export|false|fi|for|install|ln|ls|mkdir|"
     r"mv|printf|pwd|rm|rmdir|set|test|touch|true|unset|"
@@ -24,7 +27,7 @@ _OF_THIS_PROCESS: Final = re.compile(r"=jobserver\b|/dev/tty\b|/dev/fd/|[<>]&[3-
 _OF_THIS_DEVICE: Final = re.compile(r"kill(all)?|pkill|pgrep|sudo|doas|docker|podman|systemctl|xdg-open")
 _OF_THIS_PROCESSOR: Final = re.compile(r"(arch|tune|cpu)=native|-xHost")
 _PARALLELISM: Final = re.compile(r"(^|(?<!\\) )(-j\d*|--jobserver-\S+)(?= |$)")
-_OF_TERMINAL: Final = ("MAKE_TERMOUT", "MAKE_TERMERR")
+_NOT_PASSED: Final = (SLOT_VARIABLE, "MAKE_TERMOUT", "MAKE_TERMERR")
 
 
 class StepKind(enum.Enum):
@@ -49,6 +52,14 @@ class BuildStep(NamedTuple):
     title: str
     programs: tuple[str, ...]
     kind: StepKind = StepKind.PORTABLE
+
+
+class ProcessSetting(NamedTuple):
+    """What a process inherits. The folder is free of symbolic links."""
+
+    folder: str
+    umask: int
+    variables: Mapping[str, str]
 
 
 def classify_recipe(call: Sequence[str], variables: Mapping[str, str]) -> tuple[StepKind, tuple[str, ...]]:
@@ -76,12 +87,18 @@ def _list_programs(line: str) -> tuple[str, ...]:
     return tuple(programs)
 
 
-def write_command(step: BuildStep, folder: str, umask: int, job_variables: Mapping[str, str]) -> str:
-    """A command that runs the step in its own folder and with its own variables, apart from make's jobserver."""
-    wanted = {name: value for name, value in step.variables.items() if name not in _OF_TERMINAL}
+def write_command(arguments: Sequence[str], step: ProcessSetting, job: ProcessSetting) -> str:
+    """A command that turns the job's setting into that of a step, apart from make's jobserver, and runs the step.
+
+    It names only what differs, since the run cache takes whatever a command names for an input.
+    """
+    wanted = {name: value for name, value in step.variables.items() if name not in _NOT_PASSED}
     wanted |= {name: _PARALLELISM.sub("", wanted[name]) for name in ("MAKEFLAGS", "MFLAGS") if name in wanted}
-    present = {**job_variables, "PWD": None}
+    present = {name: value for name, value in job.variables.items() if name != HOME_VARIABLE}
+    setup = [] if step.umask == job.umask & 0o077 else [f"umask {step.umask:03o}"]
+    if step.folder != job.folder:
+        setup.append(f"cd -P ./{shlex.quote(os.path.relpath(step.folder, job.folder))}")
+        present["PWD"] = step.folder
     removed = [f"-u{name}" for name in sorted(present.keys() - wanted.keys())]
     changed = [f"{name}={value}" for name, value in sorted(wanted.items()) if present.get(name) != value]
-    words = shlex.join([*removed, "--", *changed, *step.arguments])
-    return f"cd {shlex.quote(folder)} && umask {umask:03o} && exec /usr/bin/env {words}"
+    return " && ".join([*setup, shlex.join(["exec", "/usr/bin/env", *removed, "--", *changed, *arguments])])

@@ -5,10 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 from collections import Counter
-from typing import Final
 
 from meshwit.bench.cores import usable_cores
-from meshwit.client.builds.recipes import BuildStep, StepKind, write_command
+from meshwit.client.builds.recipes import SLOT_VARIABLE, BuildStep, ProcessSetting, StepKind, write_command
 from meshwit.client.builds.step_slots import SlotClaim, StepSlots
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.run_streams import FileMeans, RunStreams
@@ -18,9 +17,7 @@ from meshwit.client.launching.invocation import LaunchedInvocation
 from meshwit.client.launching.stream_relay import StreamRelay
 from meshwit.model.display_text import count_text, list_shares
 from meshwit.programs.run_preparation import CommandOptions
-
-SLOT_VARIABLE: Final = "_MESHWIT_SLOT"
-"""The launcher whose slot a process uses. A step that turns out to start further steps gives its slot up."""
+from meshwit.system import SYSTEM
 
 
 class ViewBuild:
@@ -35,6 +32,7 @@ class ViewBuild:
         self.fallbacks: list[str] = []
         self._streams, self._job = streams, AttachedJob(streams, options, is_build=True)
         self._prefers_launchers = streams.has_home and not options.cache
+        self._setting = ProcessSetting(str(streams.folder.folder), SYSTEM.umask(), streams.variables)
         members = streams.peer.peers() if streams.peer else []
         here = max(1, next((member.slots for member in members if member.me), usable_cores()))
         self._slots = StepSlots(here, self._count_away)
@@ -106,10 +104,8 @@ class ViewBuild:
             self._slots.release(claim)
 
     def _write(self, step: BuildStep, invocation: LaunchedInvocation) -> str:
-        variables = {name: value for name, value in step.variables.items() if name != SLOT_VARIABLE}
-        command = write_command(
-            step._replace(variables=variables), invocation.folder, invocation.umask, self._streams.variables
-        )
+        setting = ProcessSetting(invocation.folder, invocation.umask, step.variables)
+        command = write_command(step.arguments, setting, self._setting)
         if len(os.fsencode(command)) > COMMAND_BYTES_MAX or "=" in step.arguments[0]:
             raise LocalFallbackError("does not fit into one command")
         return command
