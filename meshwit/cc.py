@@ -6,7 +6,7 @@ A build starts it once per file, so it imports only the launcher. `client.builds
 import os
 import sys
 
-from meshwit import launcher
+from meshwit.client.launching import launcher
 
 USAGE = 'usage: meshwit-cc COMPILER ARGUMENT...\n\nCompile on all devices: make -j20 CC="meshwit-cc gcc"'
 

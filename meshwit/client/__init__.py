@@ -3,11 +3,14 @@
 The public names load on first use, since most commands need only `connection`.
 """
 
-from typing import TYPE_CHECKING, Any
+from __future__ import annotations
 
-from meshwit.lazy import lazy_module
+import importlib
 
+TYPE_CHECKING = False  # importing `typing` would double the start time of a launcher
 if TYPE_CHECKING:
+    from typing import Any
+
     from meshwit.client.session import (
         WAIT_SLICE_S,
         Handle,
@@ -38,4 +41,4 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(lazy_module("meshwit.client.session"), name)
+    return getattr(importlib.import_module("meshwit.client.session"), name)

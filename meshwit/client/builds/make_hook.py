@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit import launcher
+from meshwit.client.launching import launcher
 
 VARIABLE: Final = "GPATH"
 PREFIX: Final = "meshwit-make-"

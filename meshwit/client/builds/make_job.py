@@ -16,7 +16,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from meshwit import launcher
 from meshwit.bench.cores import usable_cores
 from meshwit.client.builds import make_hook
 from meshwit.client.builds.make_hook import MakeHook
@@ -26,6 +25,7 @@ from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each.commands import open_job_streams
 from meshwit.client.each.printing import print_message
 from meshwit.client.each.run_streams import Placement, RunStreams
+from meshwit.client.launching import launcher
 from meshwit.client.launching.invocation import Invocation, LaunchedInvocation, LauncherThreads
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.requirements.resources import NO_RESOURCES

@@ -22,7 +22,7 @@ LOCAL_WAIT_S: Final = 10.0
 
 
 @dataclass(eq=False)
-class SlotClaim:
+class StepClaim:
     """A step's wait for a slot, and then its use. Steps of one `family` take about as long."""
 
     family: Hashable
@@ -38,9 +38,9 @@ class StepSlots:
     def __init__(self, here: int, count_away: Callable[[], int]) -> None:
         self._here_max, self._count_away = here, count_away
         self._lock = threading.Lock()
-        self._waiting: list[SlotClaim] = []
-        self._here: set[SlotClaim] = set()
-        self._away: set[SlotClaim] = set()
+        self._waiting: list[StepClaim] = []
+        self._here: set[StepClaim] = set()
+        self._away: set[StepClaim] = set()
         self._seconds: defaultdict[Hashable, deque[float]] = defaultdict(lambda: deque(maxlen=SAMPLES))
         self._started_here_at = 0.0
 
@@ -49,7 +49,7 @@ class StepSlots:
         """Whether this device could start a step."""
         return len(self._here) < self._here_max
 
-    def acquire(self, claim: SlotClaim, should_stop: Callable[[], bool]) -> None:
+    def acquire(self, claim: StepClaim, should_stop: Callable[[], bool]) -> None:
         """Wait until the claim is granted, or no longer wanted. Release it in both cases."""
         with self._lock:
             self._waiting.insert(len(self._waiting) if claim.may_leave else 0, claim)
@@ -59,7 +59,7 @@ class StepSlots:
                 if self._waiting[:1] == [claim]:
                     self._grant()
 
-    def release(self, claim: SlotClaim) -> None:
+    def release(self, claim: StepClaim) -> None:
         """Free a slot. Calling it again does nothing."""
         with self._lock:
             if claim in self._here:

@@ -8,7 +8,7 @@ from collections import Counter
 
 from meshwit.bench.cores import usable_cores
 from meshwit.client.builds.recipes import SLOT_VARIABLE, BuildStep, ProcessSetting, StepKind, write_command
-from meshwit.client.builds.step_slots import SlotClaim, StepSlots
+from meshwit.client.builds.step_slots import StepClaim, StepSlots
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.run_streams import FileMeans, RunStreams
 from meshwit.client.launching.attached_job import AttachedJob, LocalFallbackError
@@ -37,7 +37,7 @@ class ViewBuild:
         here = max(1, next((member.slots for member in members if member.me), usable_cores()))
         self._slots = StepSlots(here, self._count_away)
         self.slots = max(self._job.main.slots, here + self._count_away() if self._prefers_launchers else 1)
-        self._holders: dict[str, SlotClaim] = {}
+        self._holders: dict[str, StepClaim] = {}
         self._local: list[StepKind] = []
 
     def run(self, step: BuildStep, invocation: LaunchedInvocation, stdin: int) -> None:
@@ -81,7 +81,7 @@ class ViewBuild:
     def _run_in_slot(
         self, step: BuildStep, invocation: LaunchedInvocation, relay: StreamRelay, *, may_leave: bool
     ) -> None:
-        claim, name = SlotClaim(step.programs, may_leave), str(invocation.pid)
+        claim, name = StepClaim(step.programs, may_leave), str(invocation.pid)
         try:
             self._slots.acquire(claim, lambda: bool(invocation.signals))
             if invocation.signals:

@@ -1,4 +1,4 @@
-"""The local process that stands for a command: this one, or a launcher that has connected; see `meshwit.launcher`."""
+"""The local process that stands for a command: this one, or a launcher that has connected; see `launcher`."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from meshwit import launcher
 from meshwit.client.errors import ExitCode
+from meshwit.client.launching import launcher
 from meshwit.model.display_text import one_line
 from meshwit.system import SYSTEM
 
