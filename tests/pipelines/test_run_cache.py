@@ -177,6 +177,7 @@ def test_programs_that_use_times_or_outputs_notice_them(desk):
         batch.run()
 
 
+@long
 def test_a_miss_is_explained_and_a_restore_is_undone(shell):
     line = f"each -k '{MARK}; cat {{}} > {{}}.out' ::: a b"
     first = shell(f"echo 1 > a; echo 2 > b; {line}").stdout.split()
@@ -264,6 +265,12 @@ def test_an_input_that_changes_during_a_run_leaves_no_stale_entry(shell):
 def test_restored_runs_that_share_a_file_stay_serial(shell):
     line = "echo 0 > n; each 'echo $(($(cat n) + {})) > n' ::: 1 1 1 2 2; cat n"
     assert [shell(line).stdout for _ in range(3)] == ["7\n"] * 3
+
+
+@long
+def test_delay_does_not_wait_for_a_restored_run_to_start(shell):
+    line = "each --here -k --lb --delay 0.1 echo ::: 1 2"
+    assert shell(f"{line}; {line} 3").stdout.split() == ["1", "2", "1", "2", "3"]
 
 
 @long
