@@ -256,7 +256,6 @@ class Runner:
             if prepared.restored:
                 future = Future()
                 future.set_result(prepared.restored)
-                self.on_submit(run.number, future)
                 self._events.put((one._replace(prepared=prepared, stream=None), future))
                 return
             self.notices.announce_in_place(run.number, prepared)
