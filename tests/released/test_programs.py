@@ -43,3 +43,13 @@ def test_inputs_survive_a_move_out_of_the_copy(mixed):
     move = "to=$(echo __/__/kept | tr _ .); mkdir -p $to; sleep 0.4; mv {} $to"
     shell(f"cd b/c/d; each {only_today} '{move}' ::: *.txt", 6 if only_today else 0)
     assert len(list(shell.folder.glob("b/c/d/*.txt" if only_today else "b/kept/*.txt"))) == 6
+
+
+@pytest.mark.parametrize("mixed", ["worker"], indirect=True)
+def test_a_released_worker_runs_uncached(mixed):
+    shell, _ = mixed
+    line = "MESHWIT_FILE_VIEW=on each --cache --requires 'not home' cat ::: in"
+    assert shell(f"mkdir c; cd c; for n in 1 2; do echo $n > in; {line}; done").stdout == "1\n2\n"
+    step = 'Grid.ForEach(name in ["in"]) => Program.Run("cp {} out", name)'
+    (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
+    assert shell("cd c; meshwit run --requires 'not home' copy.wit >&2 && cat out").stdout == "2\n"
