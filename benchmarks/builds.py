@@ -1,7 +1,7 @@
 """Builds against distcc, and `meshwit exec` against ssh: `python -m benchmarks.builds [NAME]`, on Linux as root.
 
 The project is generated. On each of three hosts, a wrapper stretches gcc's compilations to that host's speed. Needs
-distcc, gcc, make and sshd.
+distcc, gcc, make and sshd. A round of `make` or `cc` takes over a minute, and so does their warm-up.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ import msgspec
 
 ATTACHED_PROGRAMS: Final = "programs.attached"
 """The capability of a peer that supports this."""
-ControlKey: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{32}\Z")]
+ControlKey: TypeAlias = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]
 
 
 class ProgramControl(msgspec.Struct, frozen=True, omit_defaults=True):

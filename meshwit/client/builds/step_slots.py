@@ -6,6 +6,7 @@ first, and the mesh's scheduler only chooses among the others.
 
 from __future__ import annotations
 
+import heapq
 import threading
 import time
 from collections import defaultdict, deque
@@ -16,6 +17,8 @@ from typing import Final
 SHORT_S: Final = 0.05
 """Sending a step away costs this device about half as much."""
 SAMPLES: Final = 8
+ENDING_SHARE: Final = 0.8
+"""With fewer open steps than this share of their peak, the build tool has no further ones ready."""
 RECHECK_S: Final = 0.25
 LOCAL_WAIT_S: Final = 10.0
 """A step that must run here then starts without a slot, in case those that have one are waiting for it."""
@@ -42,7 +45,9 @@ class StepSlots:
         self._here: set[StepClaim] = set()
         self._away: set[StepClaim] = set()
         self._seconds: defaultdict[Hashable, deque[float]] = defaultdict(lambda: deque(maxlen=SAMPLES))
-        self._started_here_at = 0.0
+        self._started_here_at, self._claims_peak = 0.0, 0
+        self._free_away: list[float] = []
+        """For each free slot on another device, how long its last step took."""
 
     @property
     def is_idle_here(self) -> bool:
@@ -59,11 +64,13 @@ class StepSlots:
                 if self._waiting[:1] == [claim]:
                     self._grant()
 
-    def release(self, claim: StepClaim) -> None:
-        """Free a slot. Calling it again does nothing."""
+    def release(self, claim: StepClaim, away_s: float = 0.0) -> None:
+        """Free a slot; `away_s` is the time of a step on another device. Calling it again does nothing."""
         with self._lock:
             if claim in self._here:
                 self._seconds[claim.family].append(time.monotonic() - claim.since)
+            elif claim in self._away and len(self._away) <= self._count_away():
+                heapq.heappush(self._free_away, away_s)
             self._here.discard(claim)
             self._away.discard(claim)
             if claim in self._waiting:
@@ -72,20 +79,34 @@ class StepSlots:
 
     def _grant(self) -> None:
         now, away_max = time.monotonic(), self._count_away()
+        claims = len(self._waiting) + len(self._here) + len(self._away)
+        self._claims_peak = max(self._claims_peak, claims)
+        is_ending = claims + 1 < ENDING_SHARE * self._claims_peak
         for claim in list(self._waiting):
             is_short = max(self._seconds[claim.family], default=SHORT_S) < SHORT_S
             is_overdue = not claim.may_leave and now - claim.since > LOCAL_WAIT_S
             stays = not claim.may_leave or (is_short and now - self._started_here_at < RECHECK_S)
+            stays = stays or (is_ending and self._is_sooner_here(claim, now))
             # While steps abound, a second one per slot hides the round trip.
-            depth = 2 if len(self._waiting) > self._here_max + away_max else 1
+            depth = 2 if len(self._waiting) > self._here_max + away_max and not is_ending else 1
             if is_overdue or len(self._here) < self._here_max + is_short:  # short steps do not wait for long ones
                 self._here.add(claim)
                 self._started_here_at = now
             elif not stays and len(self._away) < depth * away_max:
                 self._away.add(claim)
                 claim.is_away = True
+                if self._free_away:
+                    heapq.heappop(self._free_away)
             else:
                 continue
             self._waiting.remove(claim)
             claim.since = now
             claim.granted.set()
+
+    def _is_sooner_here(self, claim: StepClaim, now: float) -> bool:
+        """Whether this device, at its recent pace, ends all waiting steps before a slow one would end a single step."""
+        if not (self._free_away and (samples := self._seconds[claim.family])):
+            return False
+        mean_s = sum(samples) / len(samples)
+        keeps_pace = now - self._started_here_at < 2 * mean_s
+        return keeps_pace and (len(self._waiting) / self._here_max + 0.5) * mean_s < self._free_away[0]

@@ -92,7 +92,7 @@ class ViewBuild:
                     relay,
                     title=step.title,
                     is_idle_here=lambda: self._slots.is_idle_here,
-                    on_reply=lambda: self._slots.release(claim),
+                    on_reply=lambda reply: self._slots.release(claim, reply.seconds),
                 )
                 invocation.exit(status)
             else:

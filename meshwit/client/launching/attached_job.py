@@ -72,7 +72,7 @@ class AttachedJob:
         *,
         title: str,
         is_idle_here: Callable[[], bool] | None = None,
-        on_reply: Callable[[], object] = lambda: None,
+        on_reply: Callable[[RunReply], object] = lambda _: None,
     ) -> int:
         """Run a shell command until an attempt counts, and apply its changes. Returns the status of `relay.finish`.
 
@@ -96,8 +96,7 @@ class AttachedJob:
                 packed = prepared.restored or self._await_attempt(prepared, stream, label, relay, is_idle_here)
             if packed is None or (self._is_build and relay.is_interrupted):
                 return relay.invocation.signal_status
-            on_reply()
-            reply = unpack(packed, RunReply)
+            on_reply(reply := unpack(packed, RunReply))
             if prepared.restored:
                 stream.report(uncounted=-1)
             elif relay.stdin.has_streamed:
