@@ -245,19 +245,23 @@ def test_maps_continue_without_their_submitter(shell, hosts):
     (info / "RECORD").write_text(f"lab.py,,\n{info.name}/METADATA,,\n{info.name}/WHEEL,,\n{info.name}/RECORD,,\n")
     source = """
         sys.path.append("site-packages")
-        import helper, lab
+        import helper, lab, socket
+        def outlive(address):
+            while socket.socket().connect_ex((address, 7723)) == 0:
+                time.sleep(1)
         def measure(n):
             return n * lab.GAIN + helper.A + len(os.environ["TOKEN"])
         def read(n):
             return n if n != 1 else os.path.exists("data.txt") and open("data.txt").read()
-        first = meshwit.map(time.sleep, [2] * 8, detach=True)
+        first = meshwit.map(outlive, [os.environ["SUBMITTER"]], detach=True)
         def probe(path):
             return __import__('ctypes').CDLL(None).access(path.encode(), 0)
         meshwit.map(probe, ['data.txt'], name='native', after=first)
         meshwit.map(abs, [-1], name="at home", requires="home", after=first)
         print(json.dumps([meshwit.map(f, range(4), name=f.__name__, after=first).id for f in (measure, read)]))
     """
-    _, reading = run(shell, source, "echo A=1 >helper.py; printf mine >data.txt; TOKEN=s3cr3t-t0ken")
+    shell("echo A=1 >helper.py; printf mine >data.txt")
+    _, reading = run(shell, source, f"TOKEN=s3cr3t-t0ken SUBMITTER={home.host.address}")
     home.kill()
     assert run(elsewhere(hosts), "print(meshwit.fetch('measure'))") == [13, 113, 213, 313]
     wait_for(lambda: other.job(reading)["state"] == "held", "the map to wait", other)
