@@ -18,6 +18,7 @@ EXTRAS: Final = {
     "blender": ("bpy>=4.2", *_MEDIA),
     "router": ("async-upnp-client>=0.44",),
     "editor": ("pygls>=2",),
+    "snakemake": ("snakemake>=9.27,<10",),
 }
 """As in `pyproject.toml`."""
 

@@ -140,6 +140,7 @@ class RunStreams:
         members = peer.peers() if peer else []
         self.home = next((member.name for member in members if member.me), "")
         self._alive = [member.name for member in members if member.state == "alive"]
+        self._home_slots = next((member.slots for member in members if member.me), 0)
         self._mesh_slots = sum(member.slots for member in members if member.state == "alive")
         self.outdated = [
             member.name for member in members if member.state == "alive" and member.version == _UNVALIDATING
@@ -325,6 +326,8 @@ class RunStreams:
         installed = installed_requirement(program) if program and devices != "home" else ""
         if installed and self.is_alone:
             installed = f"{installed} or home"  # the shell reports a missing program
+        if placement.is_attached and devices == "home":  # with fewer cores, the command is only slower
+            resources = msgspec.structs.replace(resources, cores=min(resources.cores, self._home_slots))
         calling = self._calling
         if (terms := self.folder.view) and means is not FileMeans.COPY:
             has_copies = means is FileMeans.EITHER
