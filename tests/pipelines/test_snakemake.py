@@ -198,7 +198,7 @@ def test_read_mapping_survives_a_killed_worker(desk, mapped_locally):
     """The last test, since it takes a device away."""
     write_workflow((shell := desk.shell("mapping-killed")).folder, 2, before_align="sleep 8")
     desk.give(shell.folder)
-    process = shell.start(ON_MESH)
+    process = shell.start(f"{ON_MESH} out/depth.txt")
     wait_for(lambda: next(filter(find_sleepers, desk.devices[1:]), None), "a job runs elsewhere", patience_s=300).kill()
     shell.finish(process)
-    assert outputs(shell) == mapped_locally
+    assert outputs(shell) == {name: data for name, data in mapped_locally.items() if not name.endswith(".count")}
