@@ -106,6 +106,7 @@ class CallerFolder:
     Attributes:
         token: identifies the job in requests.
         has_cache: False if it is not the caller's own folder, with which the run cache must be compared.
+        requirements: what the job asks of its devices; part of the identity of a cached run.
         secret: see `HOME_VARIABLE`.
         view: the terms on which runs may use a file view; None if they use copies.
         is_unrestricted: the job asks for no special device, so runs must not depend on the programs or folders in which
@@ -123,6 +124,7 @@ class CallerFolder:
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
         self.view: ViewTerms | None = None
         self.has_cache = True
+        self.requirements: Sequence[str] = ()
         self.search_path = environment.get("PATH")
         self._environment, self.is_unrestricted = environment, False
         self._variables = SentVariables(environment)

@@ -70,6 +70,7 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         device_paths: the paths outside the view that programs have named, such as those in `/proc`.
+        read_outputs: the names of files that programs have read after the run wrote them.
         has_moved_folders: it has moved or removed a folder, so one path may have meant several things.
         obstacle: why the trace is incomplete; it completes "it ...".
     """
@@ -78,5 +79,6 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     paths: dict[bytes, TracedPath] = {}
     listings: set[TracedListing] = set()
     device_paths: set[tuple[int, bytes]] = set()
+    read_outputs: set[tuple[int, bytes]] = set()
     has_moved_folders: bool = False
     obstacle: str = ""

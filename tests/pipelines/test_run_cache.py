@@ -6,6 +6,7 @@ import json
 import random
 import re
 import shutil
+import signal
 import tempfile
 from pathlib import Path
 
@@ -131,7 +132,8 @@ def explain(shell, messages):
 def compare_with_shell(desk, seed, commands, rounds):
     """Most edits concern a file that the command names."""
     chance, batch, hits = random.Random(seed), CaseBatch(desk, f"seed{seed}", commands), 0
-    batch.run()
+    places = [AWAY] if seed % 2 else ["", "--here"]  # another requirement would be a miss
+    batch.run(places[0])
     for number in range(rounds):
         edits = []
         for command in commands:
@@ -139,7 +141,7 @@ def compare_with_shell(desk, seed, commands, rounds):
             edit = chance.choice(related if related and chance.random() < 0.7 else EDITS)
             edits.append(edit.format(n=chance.randrange(100, 1000), mode=chance.choice((600, 644, 755))))
         batch.edit(edits)
-        hits += sum(batch.run(chance.choice(("", AWAY, "--here")), colour="blue" if number == 6 else "red"))
+        hits += sum(batch.run(chance.choice(places), colour="blue" if number == 6 else "red"))
     print(f"{hits} of {len(commands) * rounds} cases were restored")
     return hits
 
@@ -165,7 +167,7 @@ def test_times_and_earlier_outputs_cause_no_miss(desk, place):
     assert not any(batch.run(place))
     for edit in ("touch in other *.py d d/*.txt bin/* lib/*", "echo stale > out", "rm -rf out log made"):
         batch.edit([edit] * len(IGNORE_TIMES))
-        assert all(batch.run()), edit + explain(batch.shell, batch.messages)
+        assert all(batch.run(place)), edit + explain(batch.shell, batch.messages)
 
 
 @long
@@ -175,6 +177,51 @@ def test_programs_that_use_times_or_outputs_notice_them(desk):
     for edit in (":", "rm -rf out log made; touch -d @1600000500 in d/sub", ":", "touch -d @1600000900 other"):
         batch.edit([edit] * len(OTHERS))
         batch.run()
+
+
+@long
+@needs_tools
+def test_code_outside_the_command_and_its_scripts_gives_no_stale_result(desk):
+    commands = [
+        "zcat sh.gz | sh",
+        "zcat sh.gz > $$; . ./$$; rm $$",
+        ". <(zcat sh.gz)",
+        'eval "$(zcat sh.gz)"',
+        f"zcat py.gz | {PYTHON}",
+        f"zcat py.gz > $$; {PYTHON} $$; rm $$",
+        f"""{PYTHON} -c 'import gzip; exec(gzip.open("py.gz").read())'""",
+        f"PYTHONPATH=lib/python3/site-packages {PYTHON} -c 'import words, watcher'",
+        "./bare oth*",
+    ]
+    setup = """echo '[ in -nt other ]; echo $?' | gzip > sh.gz; echo 'echo d/*' > bare; chmod +x bare
+        echo 'import os; print(os.path.getmtime("in"))' | gzip > py.gz
+        echo 'import os; print(os.path.getmtime("words.py"))' > lib/python3/site-packages/watcher.py"""
+    batch = CaseBatch(desk, "unseen", commands)
+    for edit in (setup, "touch -d @1600000500 in words.py d/new"):
+        batch.edit([edit] * len(commands))
+        batch.run("--here")
+
+
+@long
+def test_a_command_that_was_cut_short_is_not_cached(shell):
+    line = "meshwit exec --cache 'seq 2000000; true' < /dev/null"
+    assert shell(f"{line} | head -1; {line} | tail -1").stdout == "1\n2000000\n"
+    line = """meshwit exec --cache 'trap "stop=1" USR1; echo started; sleep 4; echo "stop=$stop"' < /dev/null"""
+    signalled = shell.start(f"exec {line}")
+    assert signalled.stdout.readline() == "started\n"
+    signalled.send_signal(signal.SIGUSR1)
+    shell.finish(signalled, None)
+    assert shell(line).stdout == "started\nstop=\n"
+
+
+@long
+def test_other_requirements_are_a_miss(shell):
+    runs = [shell(f"each {place} '{MARK}; :' ::: 1") for place in ("--requires home", AWAY, AWAY)]
+    assert runs[0].stdout != runs[1].stdout == runs[2].stdout
+    assert "the requirement has changed" in explain(shell, runs[1].stderr)
+    line = f"meshwit result --wait $(each --detach %s '{MARK}; :' ::: 2)"
+    marks = [shell(line % place).stdout for place in ("", "--requires file_view", "")]
+    assert marks[1] != marks[0] == marks[2]
 
 
 @long

@@ -50,6 +50,7 @@ def test_a_released_worker_runs_uncached(mixed):
     shell, _ = mixed
     line = "MESHWIT_FILE_VIEW=on each --cache --requires 'not home' cat ::: in"
     assert shell(f"mkdir c; cd c; for n in 1 2; do echo $n > in; {line}; done").stdout == "1\n2\n"
-    step = 'Grid.ForEach(name in ["in"]) => Program.Run("cp {} out", name)'
-    (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
-    assert shell("cd c; meshwit run --requires 'not home' copy.wit >&2 && cat out").stdout == "2\n"
+    for further in ("", ", cache: true"):
+        step = f'Grid.ForEach(name in ["in"]) => Program.Run("cp {{}} out", name{further})'
+        (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
+        assert shell("cd c; rm -f out; meshwit run --requires 'not home' copy.wit >&2 && cat out").stdout == "2\n"

@@ -151,6 +151,7 @@ class RunStreams:
         self._is_private = is_private or placement.requires.strip() == "mine" or bool(placement.local_paths)
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
         self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
+        self.folder.requirements = placement.requires, placement.resources.requirement
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
         self._calling = CallerContext(uuid.uuid4().hex, environment=current_environment().variables | home, name=name)
         offered = next((member.capabilities for member in members if member.me), {})

@@ -99,7 +99,7 @@ class AttachedJob:
             on_reply(reply := unpack(packed, RunReply))
             if prepared.restored:
                 stream.report(uncounted=-1)
-            elif relay.stdin.has_streamed:
+            elif relay.has_influenced:
                 prepared = prepared._replace(wants_cache=False)
             try:
                 self._check_reply(reply, relay)

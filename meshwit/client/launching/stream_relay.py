@@ -57,6 +57,12 @@ class StreamRelay:
         return self.stdin.is_consumed or any(output.written for output in self._outputs)
 
     @property
+    def has_influenced(self) -> bool:
+        """Whether the result may depend on streamed input, a signal or a closed output."""
+        is_cut_off = any(output.is_broken for output in self._outputs)
+        return self.stdin.has_streamed or bool(self.invocation.signals) or is_cut_off
+
+    @property
     def is_interrupted(self) -> bool:
         """Whether a signal has asked the command to end."""
         return any(not name.startswith("SIGUSR") for name in self.invocation.signals)

@@ -161,6 +161,7 @@ class TaskFolder:
     def _add_runs(self, step: StepRun, runs: step_runs.StepRuns) -> None:
         self._runs = {number: known for number, known in self._runs.items() if not known[0].ended}
         self._runs[step.number] = step, runs
+        runs.requirements = [str(step.settings.requires)]
 
     def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> step_runs.RunVerdict:
         """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""

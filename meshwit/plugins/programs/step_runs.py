@@ -53,11 +53,13 @@ class StepRuns:
         has_home: the leader's device is among the step's workers.
         lacks_local_path: that device lacks a path that a run has declared local, so its failures prove nothing.
         variables: those that the programs get; None if they are unknown, so that nothing is cached.
+        requirements: see `CallerFolder`.
     """
 
     def __init__(self, context: Context, arguments_of: Callable[[int], list[Any]]) -> None:
         self.has_home, self.lacks_local_path = True, False
         self.variables: Mapping[str, str] | None = None
+        self.requirements: list[str] = []
         self._context, self._arguments_of = context, arguments_of
         self._attempts: dict[tuple[int, PeerId], PreparedRun] = {}
         self._courses: dict[int, RunCourse] = {}
@@ -81,7 +83,7 @@ class StepRuns:
                 self._others.setdefault(peer, "")
                 if self.has_home and course.place > RunPlace.ANYWHERE:
                     return "the run needs the caller's device"
-            self._folder.is_unrestricted = self.has_home
+            self._folder.is_unrestricted, self._folder.requirements = self.has_home, self.requirements
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
             self._folder.view = self._choose_view() if has_view else None
             prepared = self._prepare_run(number, course, audience)

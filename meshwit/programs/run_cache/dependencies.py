@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 import stat
 from collections.abc import Iterator, Mapping
 from functools import cache
@@ -20,10 +21,11 @@ from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
 from meshwit.workspace.observations import FileStatus, ListingUse
-from meshwit.workspace.paths import display_path, is_bytecode, is_code, parents
+from meshwit.workspace.paths import display_path, is_bytecode, parents
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
 """A file that would take longer to hash than a second and than the run is identified by its status instead."""
+_DESCRIPTOR: Final = re.compile(rb"/dev/stdin|/(dev|proc/self)/fd/\d+")
 _CHANGES_SHELL: Final = (b"BASH_ENV", b"BASH_FUNC_", b"BASHOPTS")
 
 
@@ -47,16 +49,14 @@ class RunDependencies:
         read = {path: seen.status for path, seen in self._paths.items() if seen.status and seen.is_read}
         arguments = (b" ".join(program.arguments) for program in self._programs)
         code = (value for value in variables.values() if b" " in value or b"(" in value or value.startswith(b"-"))
-        written = (change.content for path, change in self._changes.items() if path.endswith((b".py", b".sh", b".pl")))
         self.code = RunCode(
-            [request.command, stdin, *code, *arguments, *(text for text in written if isinstance(text, bytes))],
+            [request.command, stdin, *code, *arguments],
             {path: status for path, status in read.items() if not is_bytecode(path)},
         )
-        self._find_time_use = cache(lambda program: self.code.find_time_use(self._programs[program]))
+        self._find_time_use = cache(self._judge_time_use)
         self._drop_bytecode(replaced)
         changed = (path for path, seen in self._trace.paths.items() if seen.write)
         self._working_folders = {b"/", b"/tmp", *parents(observed.folder + b"/"), *map(posixpath.dirname, changed)}
-        self._listed = {listing.path for listing in self._trace.listings}
 
     @property
     def changes(self) -> Entries:
@@ -115,6 +115,22 @@ class RunDependencies:
             if path in replaced or not (seen.is_read and seen.status):
                 del self._paths[path]
 
+    def _has_unseen_code(self, number: int) -> bool:
+        """Whether an interpreter may have run code that was produced during the run, and so was not searched."""
+        program = self._programs[number]
+        if not (program.is_shell or program.is_python or program.is_perl):
+            return False
+        if program.script == b"-" or self.code.names(CodeHint.EVALUATION):
+            return True
+        piped = (use for use in self._trace.device_paths if _DESCRIPTOR.fullmatch(use[1]))
+        names = {posixpath.basename(path) for one, path in (*self._trace.read_outputs, *piped) if one == number}
+        script = posixpath.basename(program.script or b"")
+        return any(program.is_shell or name == script or name.endswith((b".py", b".pl", b".pm")) for name in names)
+
+    def _judge_time_use(self, number: int) -> TimeUse:
+        use = self.code.find_time_use(self._programs[number])
+        return use or (TimeUse.MOST if self._has_unseen_code(number) else TimeUse.NONE)
+
     # --- paths -----------------------------------------------------------------------------------------------------
 
     def list_paths(self) -> dict[bytes, PathCondition]:
@@ -148,20 +164,13 @@ class RunDependencies:
     def _has_times(self, path: bytes, seen: TracedPath) -> bool:
         is_file = seen.status is not None and stat.S_ISREG(seen.status.mode)
         unseen = seen.lookups if is_file and not (seen.write or seen.is_read) else ()  # statx can skip its request
-        for program, is_named in (dict.fromkeys(unseen, False) | seen.examiners).items():
+        for program in {*unseen, *seen.examiners}:
             use = self._find_time_use(program)
             if use is TimeUse.ALL:
                 return True
-            is_used = use is TimeUse.MOST or (use is TimeUse.NAMED_DATA and is_named and self._is_data(path, seen))
-            if is_used and (path not in self._working_folders or self._is_argument(path, program)):
+            if use is TimeUse.MOST and (path not in self._working_folders or self._is_argument(path, program)):
                 return True
         return path in self._timed
-
-    def _is_data(self, path: bytes, seen: TracedPath) -> bool:
-        """False for what Python imports, and for an output of which packages ask only whether it exists."""
-        if seen.write is FirstWrite.TRUNCATED and not seen.is_read:
-            return bool(self.code.timing_packages)
-        return not ((is_code(path) and seen.is_read) or path in self._listed)
 
     def _is_argument(self, path: bytes, program: int) -> bool:
         words = filter(None, self._programs[program].arguments)
@@ -227,13 +236,13 @@ class RunDependencies:
             found, program = FolderNames(listing.names, listing.types, 0), self._programs[listing.program]
             use = observed.use if (observed := self._observed.listings.get(listing.path)) else ListingUse.SEARCH
             condition = ListingCondition(listing.path, use, listing.changed_ns)
-            if program.is_python and self._is_for_imports(use):
+            if program.is_python and self._is_for_imports(use) and not self._has_unseen_code(listing.program):
                 yield replace(condition, modules=select_modules(found))
                 continue
             is_command = (
                 program.is_shell and self._has_plain_shell and program.arguments == [b"-c", self._request.command]
             )
-            patterns = list_patterns(self._request.command) if is_command else ()
+            patterns = list_patterns(self._request.command) if is_command and not self.code.has_bare_script else ()
             yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
 
     def _is_for_imports(self, use: ListingUse) -> bool:

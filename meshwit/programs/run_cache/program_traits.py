@@ -28,8 +28,7 @@ class CodeHint(enum.Enum):
         rb"(list|scan|iter)dir|\b[ir]?glob\b|[.f]walk\b|walk\(|walk as|(copy|rm)tree|rmdir|make_archive|tarfile|"
         rb"zip(file|app)|filecmp|compileall|unittest|pkgutil|mailbox|ctypes|cffi|distutils|http\.server"
     )
-    PACKAGE_TIMES = rb"time(?:(?<=st_[mc]time)|(?<=get[mc]time))|ST_MTIME"
-    PACKAGE_OPEN_FILES = rb"fstat\(|\.fileno\(\)\)"
+    EVALUATION = rb"e(?<![\w.-]e)((val|xec)\(|val\s+([\"'$`<]|join|do\b))|runpy"
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
     WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
     UMASK = rb"umask"
@@ -44,11 +43,9 @@ class TimeUse(enum.IntEnum):
     """Whose times count, among the paths that a program has examined."""
 
     NONE = 0
-    NAMED_DATA = 1
-    """Python with packages: what it examined by name, apart from its modules."""
-    MOST = 2
+    MOST = 1
     """All but the folders that the run works in, which most programs examine and all runs change."""
-    ALL = 3
+    ALL = 2
 
 
 _SHELL: Final = re.compile(rb"(ba|da|a)?sh")
@@ -138,6 +135,24 @@ class ProgramTraits:
         if self.is_shell or self.is_python:
             return CodeHint.SHELL_TIMES if self.is_shell else CodeHint.PYTHON_TIMES
         return CodeHint.PERL_TIMES if self.is_perl else CodeHint.COMPILER_TIMES if self.is_compiler else None
+
+    @property
+    def script(self) -> bytes | None:
+        """The path from which an interpreter reads its code; `-` for stdin. None if an option supplies the code."""
+        if not (self.is_shell or self.is_python or self.is_perl):
+            return None
+        inline = rb"-\w*c\w*" if self.is_shell else rb"-[a-zA-V]*[cm].*" if self.is_python else rb"-(?![IMm])\w*[eE].*"
+        words = iter(self.arguments)
+        for word in words:
+            if re.fullmatch(inline, word, re.S):
+                return None
+            if word in (b"-", b"-s") and (self.is_shell or word == b"-"):
+                break
+            if not word.startswith(b"-"):
+                return word
+            if re.fullmatch(rb"-[a-z]*o|-[WX]", word):  # it has a value
+                next(words, None)
+        return b"-"
 
     @property
     def overwrites_anyway(self) -> bool:

@@ -23,6 +23,7 @@ _DATA: Final = re.compile(
 _SCRIPT: Final = re.compile(rb".*\.(py|p[lm]|(ba)?sh)", re.S)
 _OF_PYTHON: Final = re.compile(rb"/lib(64)?/python[\d.]+t?/")
 _OF_PACKAGE: Final = re.compile(rb"/(site|dist)-packages/(?!_distutils_hack|_virtualenv|__editable__|[^/]*\.pth$)")
+_COMPILED: Final = re.compile(rb"\.(cpython-[\w-]+\.so|abi3t?\.so|pyc|pyz|zip|egg|whl)$")
 _BASE_LIBRARY: Final = re.compile(
     rb"/(ld-[\w-]+|lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|tinfo|selinux|acl|attr|pcre2-8|z))[-\d.]*\.so[\d.]*$"
 )
@@ -49,18 +50,32 @@ class RunCode:
         return {path: self._files[path] for path in own if _may_be_script(path, self._files[path])}
 
     @cached_property
+    def _package_files(self) -> list[bytes]:
+        """What Python has loaded, apart from scripts and the standard library."""
+        return [
+            path
+            for path in self._files
+            if _OF_PACKAGE.search(path) or (_COMPILED.search(path) and not _OF_PYTHON.search(path))
+        ]
+
+    @property
     def has_packages(self) -> bool:
-        """Whether Python has loaded code that is neither searched nor part of the standard library."""
-        is_opaque = re.compile(rb"\.(cpython-[\w-]+\.so|abi3\.so|pyc|pyz|zip|egg|whl)$").search
-        return any(
-            _OF_PACKAGE.search(path) or (is_opaque(path) and not _OF_PYTHON.search(path)) for path in self._files
+        """Whether Python has loaded code that `names` does not search."""
+        return bool(self._package_files)
+
+    @cached_property
+    def _has_timing_packages(self) -> bool:
+        modules = (path for path in self._package_files if path.endswith(b".py"))
+        return any(map(_COMPILED.search, self._package_files)) or any(
+            _search(path, self._files[path], CodeHint.PYTHON_TIMES) for path in modules
         )
 
     @cached_property
-    def timing_packages(self) -> list[bytes]:
-        """The modules of installed packages that name the times of files."""
-        modules = (path for path in self._files if path.endswith(b".py") and _OF_PACKAGE.search(path))
-        return [path for path in modules if _search(path, self._files[path], CodeHint.PACKAGE_TIMES)]
+    def has_bare_script(self) -> bool:
+        """Whether an executable script lacks `#!`. bash runs it without starting a program."""
+        return any(
+            status.mode & 0o111 and read_version(path, status, 2) != b"#!" for path, status in self._scripts.items()
+        )
 
     def names(self, hint: CodeHint) -> bool:
         """Whether any script does."""
@@ -84,10 +99,7 @@ class RunCode:
         if (hint := program.time_hint) is not None:
             if self.names(hint):
                 return TimeUse.ALL if self.names(CodeHint.WORKING_FOLDER) else TimeUse.MOST
-            if not (program.is_python and self.has_packages):
-                return TimeUse.NONE
-            found = (_search(path, self._files[path], CodeHint.PACKAGE_OPEN_FILES) for path in self.timing_packages)
-            return TimeUse.MOST if any(found) else TimeUse.NAMED_DATA
+            return TimeUse.MOST if program.is_python and self._has_timing_packages else TimeUse.NONE
         return TimeUse.MOST if self._may_examine(program.executable) else TimeUse.NONE
 
     def _may_examine(self, executable: bytes) -> bool:

@@ -243,6 +243,9 @@ class TracingFilesystem(ViewFilesystem):
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
         traced.is_read |= access != os.O_WRONLY and not flags & os.O_TRUNC
+        if access == os.O_RDONLY and node.content:
+            self._trace.read_outputs.add((self._identify_program(), node.name))
+            self._grow(len(node.name))
         return super()._add_handle(node, flags)
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
