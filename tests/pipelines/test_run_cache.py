@@ -203,6 +203,14 @@ def test_code_outside_the_command_and_its_scripts_gives_no_stale_result(desk):
 
 
 @long
+def test_python_with_a_native_package_is_restored(shell):
+    (shell.folder / "main.py").write_text("import msgspec; open('out', 'w').write(open('in').read())")
+    line = 'each --here "cd $PWD && python main.py" ::: 1'
+    done = shell(f"echo 1 > in; {line} 2> /dev/null; touch other; {line}")
+    assert "missed" not in done.stderr and "could not" not in done.stderr, explain(shell, done.stderr)
+
+
+@long
 def test_a_command_that_was_cut_short_is_not_cached(shell):
     line = "meshwit exec --cache 'seq 2000000; true' < /dev/null"
     assert shell(f"{line} | head -1; {line} | tail -1").stdout == "1\n2000000\n"

@@ -50,7 +50,10 @@ def test_a_released_worker_runs_uncached(mixed):
     shell, _ = mixed
     line = "MESHWIT_FILE_VIEW=on each --cache --requires 'not home' cat ::: in"
     assert shell(f"mkdir c; cd c; for n in 1 2; do echo $n > in; {line}; done").stdout == "1\n2\n"
-    for further in ("", ", cache: true"):
-        step = f'Grid.ForEach(name in ["in"]) => Program.Run("cp {{}} out", name{further})'
-        (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
-        assert shell("cd c; rm -f out; meshwit run --requires 'not home' copy.wit >&2 && cat out").stdout == "2\n"
+    step = 'Grid.ForEach(name in ["in"]) => Program.Run("cp {} out", name)'
+    (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
+    assert shell("cd c; meshwit run --requires 'not home' copy.wit >&2 && cat out").stdout == "2\n"
+    step = 'Grid.ForEach(n in [1, 2, 3, 4, 5, 6]) => Program.Run("sleep 0.5; touch {}.out", n, cache: true)'
+    (shell.folder / "c/cached.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
+    done = shell("cd c; meshwit run cached.wit >&2 && ls ?.out")
+    assert len(done.stdout.split()) == 6 and "TypeError" not in done.stderr and "d1 was left out" in done.stderr

@@ -85,8 +85,8 @@ class RunCode:
         return self._hints[hint]
 
     def names_folder(self, path: bytes) -> bool:
-        """Whether the command or any arguments have this absolute path as a word."""
-        return bool(re.search(rb"(?<![\w./*-])%s/?(?![\w./*-])" % re.escape(path), self._inline))
+        """Whether the command or any arguments have this absolute path as a word, other than to enter it."""
+        return bool(re.search(rb"(?<![\w./*-])(?<!\bcd )%s/?(?![\w./*-])" % re.escape(path), self._inline))
 
     def list_session_names(self) -> frozenset[bytes]:
         """See `SettingsDigest`."""

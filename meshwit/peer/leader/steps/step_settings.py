@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
+from meshwit.files.program_control import ATTACHED_PROGRAMS
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import Grouping
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.requirements.expressions import NOTHING, Requirement, all_of, parse_requirement
 from meshwit.requirements.resources import NO_RESOURCES, Resources
+
+_RELEASED_RUN_ARGUMENTS: Final = 6
+"""A call of `Program.Run` with more fails on earlier releases, which also lack `ATTACHED_PROGRAMS`."""
 
 
 class StepSettings(msgspec.Struct, frozen=True):
@@ -74,6 +78,8 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
     activities = [call.activity for call in calls]
     pairs = zip(*map(msgspec.structs.astuple, (options.taken(), defaults.resources)), strict=True)
     resources = Resources(*(of_step or of_job for of_step, of_job in pairs))
+    is_new = any(call.activity.runs_program and len(call.arguments) > _RELEASED_RUN_ARGUMENTS for call in calls)
+    release = parse_requirement(f"home or {ATTACHED_PROGRAMS}" if is_new else "")
     return StepSettings(
         strategy=options.strategy,
         retries=max(options.retries, defaults.retries),
@@ -85,7 +91,7 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         runs_programs=any(one.runs_program for one in activities),
         timeout_s=options.time_limit or _shortest(activities) or defaults.timeout_s,
         memory_max_bytes=options.memory_limit or _smallest(activities) or defaults.memory_max_bytes,
-        requires=all_of([join_requirements(activities, options.requires, resources), defaults.requires]),
+        requires=all_of([join_requirements(activities, options.requires, resources), defaults.requires, release]),
         peers_max=options.max_clients,
         resources=_resources(activities, resources),
         changes_files=any(one.local and one.effect for one in activities),
