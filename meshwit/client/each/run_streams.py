@@ -41,6 +41,7 @@ from meshwit.programs.messages import HOME_VARIABLE, Packed
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.reporting.borrowed_work import BorrowedWork
+from meshwit.requirements.canonical_form import list_conditions
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.requirements.installed_programs import expand_program_names, installed_requirement, undecided_conditions
 from meshwit.requirements.resources import Resources
@@ -151,7 +152,8 @@ class RunStreams:
         self._is_private = is_private or placement.requires.strip() == "mine" or bool(placement.local_paths)
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
         self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
-        self.folder.requirements = placement.requires, placement.resources.requirement
+        asked = placement.requires, placement.resources.requirement
+        self.folder.requirements = list_conditions(*map(parse_requirement, asked))
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}
         self._calling = CallerContext(uuid.uuid4().hex, environment=current_environment().variables | home, name=name)
         offered = next((member.capabilities for member in members if member.me), {})

@@ -28,6 +28,7 @@ from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import read_small
 from meshwit.plugins.registry import Registry
+from meshwit.requirements.canonical_form import list_conditions
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 
 if TYPE_CHECKING:
@@ -161,7 +162,7 @@ class TaskFolder:
     def _add_runs(self, step: StepRun, runs: step_runs.StepRuns) -> None:
         self._runs = {number: known for number, known in self._runs.items() if not known[0].ended}
         self._runs[step.number] = step, runs
-        runs.requirements = [str(step.settings.requires)]
+        runs.requirements = list_conditions(step.settings.requires)
 
     def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> step_runs.RunVerdict:
         """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""

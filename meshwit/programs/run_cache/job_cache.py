@@ -16,7 +16,7 @@ from meshwit.programs.run_cache.cached_runs import CachedRun, decode_run, digest
 from meshwit.programs.run_cache.dependencies import RunDependencies
 from meshwit.programs.run_cache.matching import EntryMatch
 from meshwit.programs.run_cache.run_code import SEARCHED_BYTES_MAX
-from meshwit.programs.run_cache.run_settings import RunSettings, list_conditions
+from meshwit.programs.run_cache.run_settings import RunSettings
 from meshwit.programs.run_cache.sharing import OwnDevices, SharedEntries
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
 from meshwit.system import SYSTEM
@@ -47,7 +47,7 @@ class JobCache:
         assert request.view is not None
         if (key := digest_of((sorted(request.variables.items()), request.umask))) not in self._settings:
             others = {b"the umask": request.umask, b"the user": SYSTEM.owner_ids(), b"the processor": request.view.arch}
-            others[b"the requirement"] = list_conditions(self._folder.requirements)
+            others[b"the requirement"] = self._folder.requirements
             self._settings[key] = RunSettings(self._variables | request.variables, others)
         return self._settings[key]
 

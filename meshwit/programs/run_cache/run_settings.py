@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from meshwit.programs.run_cache.cached_runs import SettingsDigest, digest_of
-from meshwit.requirements.allowed_functions import RUNS_CODE
-from meshwit.requirements.expressions import Every, all_of, parse_requirement
 from meshwit.workspace.paths import display_path
 
 _OF_SESSION: Final = re.compile(
@@ -24,12 +22,6 @@ _NAME: Final = re.compile(rb"[A-Z][A-Z0-9_]{2,}")
 def find_session_names(code: bytes) -> frozenset[bytes]:
     """The variables of a session that a script or a binary names."""
     return frozenset(filter(_OF_SESSION.fullmatch, set(_NAME.findall(code))))
-
-
-def list_conditions(requirements: Iterable[str]) -> list[str]:
-    """Those that not every cached run has met anyway, in a canonical form. Raises ValueError."""
-    joined = all_of(map(parse_requirement, requirements))
-    return sorted(set(map(str, joined.parts if isinstance(joined, Every) else [joined])) - {RUNS_CODE, "mine"})
 
 
 class RunSettings:
