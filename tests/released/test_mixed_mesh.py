@@ -120,7 +120,7 @@ def test_file_steps_in_a_mixed_mesh_and_after_an_upgrade(released: Path, tmp_pat
 
 
 @pytest.mark.long
-def test_an_old_peer_is_left_out_of_sql_documents_and_charts(released: Path, tmp_path: Path) -> None:
+def test_a_release_is_left_out_only_of_activities_that_it_lacks(released: Path, tmp_path: Path) -> None:
     require_netlab()
     (tmp_path / "a.csv").write_text("a,b\n1,2\n")
     script = tmp_path / "new.wit"
@@ -141,5 +141,6 @@ def test_an_old_peer_is_left_out_of_sql_documents_and_charts(released: Path, tmp
         script.write_text(f"Job:Main() {{ {' '.join(steps)} }}")
         done = new.run("run", str(script), "--root", str(tmp_path), "--out", str(tmp_path / "out"))
         assert done.returncode == 0, done.stderr
-        assert "has no controller meshwit.plugins.charts" in done.stderr
-        assert "has no activity Text.Groups" in done.stderr
+        lacks_them = not (released / "meshwit/plugins/charts").exists()
+        assert ("has no controller meshwit.plugins.charts" in done.stderr) is lacks_them
+        assert ("has no activity Text.Groups" in done.stderr) is lacks_them
