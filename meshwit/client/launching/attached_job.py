@@ -55,7 +55,7 @@ class AttachedJob:
         self._folder = folder = streams.folder
         self.main = streams.stream(means=FileMeans.VIEW if is_build else None)
         job = streams.job or folder.token
-        self._settlement = Settlement(folder, job, streams.name, allows_repeats=options.allows_repeats)
+        self._settlement = Settlement(folder, job, streams.title, allows_repeats=options.allows_repeats)
         self._settlement.trusts_view_failures = True
         self._policy = self._settlement.policy
         self._policy.has_home = streams.has_home
