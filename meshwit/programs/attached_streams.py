@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import queue
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -17,9 +16,10 @@ from typing import IO, Final
 import msgspec
 
 from meshwit.files.program_control import ProgramControl, ProgramProgress, locate_files, read_control
+from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunAttachment
 from meshwit.system import SYSTEM
-from meshwit.system.standard_streams import PIPE_BYTES, count_unread, send_signal
+from meshwit.system.standard_streams import PIPE_BYTES, send_signal
 
 CONTROL_POLL_S: Final = 0.02
 DRAIN_S: Final = 3.0
@@ -27,7 +27,7 @@ DRAIN_S: Final = 3.0
 
 
 class AttachedStreams:
-    """Stands between a program and its files, until `close`. Raises OSError.
+    """Stands between a program and its files, until `close`. `pipe` feeds the first of them. Raises OSError.
 
     Attributes:
         streams: for the program.
@@ -37,22 +37,23 @@ class AttachedStreams:
         error: why its output is incomplete.
     """
 
-    def __init__(self, terms: RunAttachment, private: Path, files: Sequence[IO[bytes]], *, in_copy: bool) -> None:
+    def __init__(
+        self, terms: RunAttachment, private: Path, files: Sequence[IO[bytes]], *, pipe: InputPipe | None, in_copy: bool
+    ) -> None:
         self.pid = self.signal_count = self.stdin_used = 0
         self.error: OSError | None = None
         self._terms, self._in_copy = terms, in_copy
         self._messages, self._progress = locate_files(private, terms.key)
         self._changed, self._ended = threading.Condition(), threading.Event()
         self._output_bytes, self._output_bytes_max = 0, terms.output_bytes_max
-        self._input: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+        self._pipe = pipe
         self._outputs, self._unread = files[1:], list[IO[bytes]]()
-        self._received = self._written = 0
+        self._received = 0
         self._threads: list[threading.Thread] = []
         self._messages.write_bytes(b"")
         self._publish(0)
-        stdin = self._open_input() if terms.streams_input else files[0]
         stderr = self._open_output(files[2])
-        self.streams = [stdin, stderr if terms.merges_output else self._open_output(files[1]), stderr]
+        self.streams = [files[0], stderr if terms.merges_output else self._open_output(files[1]), stderr]
         self._follower = self._start(self._follow)
 
     def close(self) -> None:
@@ -61,7 +62,6 @@ class AttachedStreams:
             self._ended.set()
             self._changed.notify_all()
         self._follower.join()
-        self._input.put(b"")
         self.stdin_used = self._count_used()
         for stream in self.streams:
             stream.close()
@@ -76,22 +76,10 @@ class AttachedStreams:
         self._threads[-1].start()
         return self._threads[-1]
 
-    def _open_input(self) -> IO[bytes]:
-        source, target = os.pipe()
-        self._start(self._feed, target)
-        return open(source, "rb", buffering=0)
-
     def _open_output(self, file: IO[bytes]) -> IO[bytes]:
         source, target = os.pipe()
         self._start(self._drain, source, file)
         return open(target, "wb", buffering=0)
-
-    def _feed(self, target: int) -> None:
-        with contextlib.suppress(OSError), open(target, "wb", buffering=0) as pipe:
-            while data := memoryview(self._input.get()):
-                while data:
-                    size = pipe.write(data[:4096])  # a larger write can block halfway, and would not be counted
-                    self._written, data = self._written + size, data[size:]
 
     def _drain(self, source: int, file: IO[bytes]) -> None:
         with contextlib.suppress(ValueError), open(source, "rb", buffering=0) as pipe:
@@ -118,12 +106,10 @@ class AttachedStreams:
                         self._publish(used)
 
     def _apply(self, control: ProgramControl) -> None:
-        if control.offset <= self._received:
-            if new := control.stdin[self._received - control.offset :]:
-                self._received += len(new)
-                self._input.put(new)
-            if control.is_last:
-                self._input.put(b"")
+        if self._pipe and control.offset <= self._received:
+            new = control.stdin[self._received - control.offset :]
+            self._received += len(new)
+            self._pipe.send(new, is_last=control.is_last)
         for name in control.signals[self.signal_count :]:
             self.signal_count += 1
             if not send_signal(self.pid, name):
@@ -135,9 +121,9 @@ class AttachedStreams:
 
     def _count_used(self) -> int:
         stdin = self.streams[0]
-        if not self._terms.streams_input:
+        if self._pipe is None:
             return stdin.tell() if stdin.seekable() else 0
-        return max(self.stdin_used, self._written - count_unread(stdin.fileno()))
+        return max(self.stdin_used, self._pipe.count_used())
 
     def _publish(self, used: int) -> None:
         spare = self._progress.with_suffix(".new")

@@ -82,6 +82,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         reply: the encoded `RunOutcome` of a run that is cached, or has ended under an earlier leader. Nothing runs.
         traces_inputs: a view returns `RunReply.inputs`, for the run cache.
         cache_query: run nothing, and answer this.
+        pipes_stdin: `stdin` is a pipe. A file would start again when it is opened as `/dev/stdin`.
     """
 
     command: bytes
@@ -120,6 +121,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     reply: bytes = b""
     traces_inputs: bool = False
     cache_query: CacheQuery | None = None
+    pipes_stdin: bool = False
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -49,6 +49,7 @@ class CommandOptions(NamedTuple):
         allows_repeats: a run whose attempt is discarded may run again.
         local_paths: these are each device's own.
         cache: restore the result of an earlier run whose inputs were the same, instead of running.
+        pipes_stdin: input arrives through a pipe, instead of as a file.
     """
 
     include: Sequence[str] = ()
@@ -58,6 +59,7 @@ class CommandOptions(NamedTuple):
     allows_repeats: bool = True
     local_paths: tuple[bytes, ...] = ()
     cache: bool = False
+    pipes_stdin: bool = True
 
 
 class PreparedRun(NamedTuple):
@@ -204,6 +206,7 @@ class CallerFolder:
             files=view.files,
             append_only=list(map(os.fsencode, needs.append_only)),
             stdin=ContentPacker(self.store).data(stdin),
+            pipes_stdin=bool(stdin) and options.pipes_stdin,
             variables={
                 os.fsencode(name): os.fsencode(text)
                 for name, text in self._variables.select(needs, options.variables).items()

@@ -15,6 +15,7 @@ import msgspec
 
 from meshwit.files.live_output import announce_output
 from meshwit.programs.attached_streams import AttachedStreams
+from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
@@ -70,12 +71,16 @@ class RunningProgram:
         elif request.stdin:
             (stdin := private / "stdin").write_bytes(request.stdin)
         with contextlib.ExitStack() as stack:
-            streams = [stack.enter_context(stdin.open("rb", buffering=0))]
+            pipe = None
+            if request.pipes_stdin or (request.attachment and request.attachment.streams_input):
+                pipe = stack.enter_context(contextlib.closing(InputPipe()))
+                pipe.send(stdin.read_bytes(), is_last=request.pipes_stdin)
+            streams = [pipe.stream if pipe else stack.enter_context(stdin.open("rb", buffering=0))]
             streams += [stack.enter_context(open(private / name, "ab", 0)) for name in ("stdout", "stderr")]
             attached = None
             if request.attachment:
                 in_copy = launcher is None and not host.is_home
-                attached = AttachedStreams(request.attachment, private, streams, in_copy=in_copy)
+                attached = AttachedStreams(request.attachment, private, streams, pipe=pipe, in_copy=in_copy)
                 stack.callback(attached.close)
             stack.enter_context(announce_output(private, roots))
             stack.callback(os.umask, os.umask(request.umask & 0o077))

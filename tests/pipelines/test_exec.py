@@ -21,6 +21,7 @@ LINES = {
     "missing": "$X no-such-program 2>/dev/null; echo $?; touch f; $X ./f 2>/dev/null; echo $?",
     "order": "$X sh -c 'echo 1; echo 2 >&2; echo 3; echo 4 >/dev/stderr' 2>&1 | cat",
     "piped": "seq 3 | $X sort -r; seq 1500000 | $X cat | cksum; (sleep 1; echo late) | $X cat",
+    "reopened": "seq 3 | { sleep 0.2; $X sh -c 'read n; cat /dev/stdin'; }; seq 3 >f; $X test -f /dev/stdin <f",
     "endless": "yes | $X head -n 2",
     "never closed": "mkfifo p; command exec 3<>p; rm p; $X echo done <&3",
     "unread": "seq 2 | while read n; do $X echo $n; done; seq 99999 | { $X sleep 0.5; cksum; }",

@@ -95,10 +95,11 @@ def test_an_older_peer_joins_with_a_role_and_is_held_to_it(released: Path, tmp_p
         old.up("--slots", "1", "--invite", den.asked("invite", "--token", "--role", "member")["text"])
         wait_until_all_know([den, old])
         _, person = den.asked("people")["people"]
-        assert (person["role"], person["devices"][0]["enforces"]) == ("member", False)
+        knows_roles = (released / "meshwit/cli/commands/people.py").exists()
+        assert (person["role"], person["devices"][0]["enforces"]) == ("member", knows_roles)
         assert "3" in old.run_ok("run", str(script))
         assert den.asked("jobs")["jobs"][0]["owner"] == "old"
         den.run_ok("people", "set", "old", "--role", "viewer")
         assert "a viewer may not submit jobs" in old.run("run", str(script)).stderr
-        old.run_ok("expel", "den", "--yes")
+        assert bool(old.run("expel", "den", "--yes").returncode) is knows_roles
         assert den.asked("people")["people"][0]["role"] == "admin"

@@ -65,7 +65,7 @@ def test_a_full_scratch_folder_is_named(tmp_path):
     each = f"{sys.executable} -m meshwit each 'head -c {{}} /dev/zero >big' ::: 3000000"
     done = subprocess.run(
         ["unshare", "--mount", "sh", "-ec", f"mount -t tmpfs -o size=1m none $MESHWIT_SCRATCH; {each}"],
-        env=environment | {"PYTHONPATH": str(ROOT)},
+        env=environment | {"PYTHONPATH": str(ROOT), "MESHWIT_FILE_VIEW": "off"},  # a view repeats the run in place
         cwd=tmp_path / "work",
         capture_output=True,
         text=True,

@@ -132,8 +132,9 @@ class AttachedJob:
     def _prepare(self, command: str, relay: StreamRelay, course: RunCourse) -> PreparedRun:
         self._folder.refresh()  # local processes may have changed any file
         may_be_copied = not self._is_build and course.place is RunPlace.ANYWHERE and self._streams.may_be_copied
+        options = self._options._replace(pipes_stdin=not relay.stdin.is_file)
         prepared = self._folder.prepare(
-            command, (), self._options, relay.stdin.whole or b"", course=course, may_be_copied=may_be_copied
+            command, (), options, relay.stdin.whole or b"", course=course, may_be_copied=may_be_copied
         )
         if not prepared.has_view:
             self._fall_back(relay, "names a path of this device")

@@ -50,6 +50,11 @@ class CommandInput:
             self.whole = peeked[0]
 
     @property
+    def is_file(self) -> bool:
+        """Whether it is a regular file."""
+        return self._file_start is not None
+
+    @property
     def is_consumed(self) -> bool:
         """Whether a part of it is no longer available from the descriptor."""
         return self._taken > 0

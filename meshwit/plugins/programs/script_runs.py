@@ -69,7 +69,7 @@ class ScriptRun(NamedTuple):
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
         options = CommandOptions(
-            self.include or (), timeout_s=self.timeout or None, local_paths=local, cache=self.cache
+            self.include or (), timeout_s=self.timeout or None, local_paths=local, cache=self.cache, pipes_stdin=False
         )
         return command, values, options
 

@@ -41,7 +41,8 @@ class JobCache:
     def _make_key(self, request: RunRequest) -> str:
         terms = request.attachment
         streams = terms and (terms.streams_input, terms.merges_output)
-        return f"{self._scope}/{digest_of((request.command, request.stdin, streams))[:_NAME_BYTES].hex()}"
+        digest = digest_of((request.command, request.stdin, request.pipes_stdin, streams))
+        return f"{self._scope}/{digest[:_NAME_BYTES].hex()}"
 
     def _find_settings(self, request: RunRequest) -> RunSettings:
         assert request.view is not None
