@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import queue
 import signal
@@ -44,15 +45,17 @@ def peek_pipe(descriptor: int, wait_s: float = 0.0) -> tuple[bytes, bool] | None
 
 
 def read_available(descriptor: int, size: int = PIPE_BYTES, wait_s: float = 0.0) -> bytes | None:
-    """Like `os.read`, but None instead of waiting longer. An error counts as the end."""
+    """Like `os.read`, but None instead of waiting longer. Raises OSError if the input was cut short."""
     try:
         if _IS_WINDOWS:
             return _start_reader(descriptor).get(timeout=wait_s)
         return os.read(descriptor, size) if is_ready(descriptor, wait_s, for_writing=False) else None
     except (BlockingIOError, queue.Empty):
         return None
-    except OSError:
-        return b""
+    except OSError as error:
+        if error.errno in (errno.EBADF, errno.EISDIR, errno.EIO):  # it has no input, or is a closed terminal
+            return b""
+        raise
 
 
 def write_available(descriptor: int, data: memoryview, wait_s: float) -> int:

@@ -131,3 +131,13 @@ def test_cache(shell):
     assert late.stdout.split("\n")[3:7:3] == ["5", "6"]
     never_closed = "mkfifo p; command exec <>p; rm p; for n in 1 2; do meshwit exec --cache date +%N; done"
     assert len(set(shell(never_closed).stdout.split())) == 1
+
+
+@pytest.mark.long
+def test_a_reset_connection_is_not_the_end_of_stdin(shell):
+    program = (
+        "import socket, subprocess, sys; near, far = socket.socketpair(); near.send(bytes(1)); far.close();"
+        "sys.exit(subprocess.call(sys.argv[1:], stdin=near))"
+    )
+    shell(f"python -c '{program}' cat", 1)
+    assert "reset" in shell(f"python -c '{program}' meshwit exec cat", 255).stderr
