@@ -24,7 +24,7 @@ each -k --tagstring '{.}-{#}' printf "'a\nb\n%s'" ::: a.b; each -v -q echo 'a  {
 printf 'f,g\n1.x, 2\n3,4\n' | each -k --header : --colsep , echo {g} {f.} {h} {}
 each -k --header : echo {a}{b} ::: a 1 2 ::: b 3; each -I @ echo @ {} ::: a
 seq 100 | each -k --pipe --block 50 wc -c; seq 7 | each -k --pipe -N3 --header : cat
-seq 3 | each --pipe 'read n; sort /dev/stdin'; seq 3 | each --pipe wc; seq 99999 | each --pipe head -n1 || true
+seq 3 | each --pipe 'read n; sort /dev/stdin'; seq 3 | each --pipe wc
 seq 300000 | each -k --pipe tac | cksum; each --pipe wc; each echo x :::
 for h in now,fail=1 soon,fail=2 now,success=1 soon,fail=30%; do each -j1 --halt $h 'echo {}; exit {}' ::: 3 0 4 5 0; echo =$?; done
 seq 120 | each false
@@ -58,3 +58,9 @@ def test_on_one_device(alone, tmp_path, line):
 @pytest.mark.parametrize("line", LINES, ids=range(len(LINES)))
 def test_on_another_host(elsewhere, tmp_path, line):
     assert_like_parallel(elsewhere, tmp_path, line)
+
+
+@pytest.mark.long
+def test_a_program_may_leave_its_block_unread(alone):
+    """As in a shell's pipeline. GNU parallel fails here, and sometimes loses the output."""
+    assert alone("seq 99999 | each --pipe head -n1").stdout == "1\n"
