@@ -20,7 +20,7 @@ from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
 from meshwit.workspace.copies.copy_changes import replace_root
-from meshwit.workspace.entries import ContentPacker
+from meshwit.workspace.entries import ContentPacker, open_content
 
 LOGGED_BYTES: Final = 2000
 """The end of each output stream that goes into the job's log."""
@@ -65,17 +65,13 @@ class RunningProgram:
         """Run it in a folder, with its streams in `private`; see `run_process`. Raises OSError if it cannot start."""
         request, host, command = self.request, self.host, os.fsdecode(self.request.command)
         arguments = [self.shell, "-c", command] if self.shell else shell_arguments(command, self.variables.get("PATH"))
-        stdin = Path(os.devnull)
-        if not isinstance(request.stdin, bytes):
-            stdin = request.stdin.bind(host.store).path
-        elif request.stdin:
-            (stdin := private / "stdin").write_bytes(request.stdin)
         with contextlib.ExitStack() as stack:
             pipe = None
             if request.pipes_stdin or (request.attachment and request.attachment.streams_input):
                 pipe = stack.enter_context(contextlib.closing(InputPipe()))
-                pipe.send(stdin.read_bytes(), is_last=request.pipes_stdin)
-            streams = [pipe.stream if pipe else stack.enter_context(stdin.open("rb", buffering=0))]
+                with open_content(request.stdin, host.store) as stdin:
+                    pipe.send(stdin.read(), is_last=request.pipes_stdin)
+            streams = [pipe.stream if pipe else stack.enter_context(self._store_stdin(private).open("rb", buffering=0))]
             streams += [stack.enter_context(open(private / name, "ab", 0)) for name in ("stdout", "stderr")]
             attached = None
             if request.attachment:
@@ -118,6 +114,15 @@ class RunningProgram:
             cause = f"it left {ended.unfinished} running, which had to be killed"
             return reply.failed(f"{cause}; end the command with `wait`, or stop that process")
         return reply
+
+    def _store_stdin(self, private: Path) -> Path:
+        content = self.request.stdin
+        if not isinstance(content, bytes):
+            return content.bind(self.host.store).path
+        if not content:
+            return Path(os.devnull)
+        (file := private / "stdin").write_bytes(content)
+        return file
 
     def add_output(self, reply: RunReply, private: Path, roots: tuple[bytes, bytes] | None = None) -> RunReply:
         """Move its output into the reply, with the first of the `roots` replaced by the second. Raises OSError."""
