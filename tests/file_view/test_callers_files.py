@@ -92,7 +92,7 @@ def test_only_what_is_read_is_sent_and_only_once(away, desk):
     print(f"received {first:,} bytes, and then {second:,}")
     assert output == away("dd if=big bs=1M skip=500 count=1 | cksum").stdout
     assert 2**20 < first < 4 * 10**6 and second < 100_000
-    away("printf X | dd of=big bs=1M seek=500 conv=notrunc")
+    away("printf other-content | dd of=big bs=1M seek=500 conv=notrunc")
     assert away(f"each {line} ::: big").stdout == away("dd if=big bs=1M skip=500 count=1 | cksum").stdout != output
 
 
