@@ -263,6 +263,29 @@ def test_variables_and_stdin_count_but_are_not_stored(shell, desk):
 
 
 @long
+@needs_tools
+def test_session_variables_count_when_they_are_read_without_a_name(shell):
+    scripts = [
+        "env -u X | grep ^KIT",
+        "printenv | grep ^KIT",
+        "export -p | grep ' KIT'",
+        "set | grep ^KIT",
+        "a=KIT; a=${a}TY_PID; echo ${!a}",
+        "awk 'BEGIN { for (n in ENVIRON) if (n ~ /^KIT/) print ENVIRON[n] }'",
+        "perl -le 'print $ENV{$_} for grep /^KIT/, keys %ENV'",
+        f"""{PYTHON} -c 'import os; print(os.environ["KIT" + "TY_PID"])'""",
+        "cd -",
+    ]
+    for number, script in enumerate(scripts):
+        (shell.folder / f"{number}.sh").write_text(script)
+    for value in ("/usr", "/etc", "/usr"):
+        session = f"export KITTY_PID={value} OLDPWD={value}"
+        done = shell(f"{session}; each --here -k bash ::: *.sh")
+        assert done.stdout == shell(f"{session}; for script in *.sh; do bash $script; done").stdout
+    assert "missed" not in done.stderr
+
+
+@long
 def test_damaged_and_evicted_entries_are_misses(shell, desk):
     def damage(store):
         for path in list_stored(desk, store):

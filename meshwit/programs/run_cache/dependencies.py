@@ -17,6 +17,7 @@ from meshwit.programs.run_cache.file_contents import check_closed, hash_version
 from meshwit.programs.run_cache.listed_names import digest_names, list_patterns, select_modules
 from meshwit.programs.run_cache.program_traits import CodeHint, ProgramTraits, TimeUse
 from meshwit.programs.run_cache.run_code import RunCode
+from meshwit.programs.run_cache.run_settings import ALL_NAMES
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
@@ -30,11 +31,7 @@ _CHANGES_SHELL: Final = (b"BASH_ENV", b"BASH_FUNC_", b"BASHOPTS")
 
 
 class RunDependencies:
-    """Of a traced run whose changes have not been applied yet. Raises as `read_version`.
-
-    Attributes:
-        code: what the run has executed.
-    """
+    """Of a traced run whose changes have not been applied yet. Raises as `read_version`."""
 
     def __init__(self, request: RunRequest, reply: RunReply, variables: Mapping[bytes, bytes], stdin: bytes) -> None:
         assert reply.inputs is not None and reply.observations is not None
@@ -49,7 +46,7 @@ class RunDependencies:
         read = {path: seen.status for path, seen in self._paths.items() if seen.status and seen.is_read}
         arguments = (b" ".join(program.arguments) for program in self._programs)
         code = (value for value in variables.values() if b" " in value or b"(" in value or value.startswith(b"-"))
-        self.code = RunCode(
+        self._code = RunCode(
             [request.command, stdin, *code, *arguments],
             {path: status for path, status in read.items() if not is_bytecode(path)},
         )
@@ -72,6 +69,16 @@ class RunDependencies:
             return "ran stat --cached, which a view does not see"
         reporters = (display_path(program.name) for program in self._programs if program.reports_device)
         return next((f"ran {name}, which describes its device" for name in reporters), "")
+
+    def list_session_names(self) -> frozenset[bytes]:
+        """See `SettingsDigest`."""
+        reads_all = (
+            any(program.prints_variables for program in self._programs)
+            or any(path.endswith(b"/environ") for _, path in self._trace.device_paths)
+            or any(map(self._has_unseen_code, range(len(self._programs))))
+            or self._code.names(CodeHint.ANY_VARIABLE)
+        )
+        return frozenset([ALL_NAMES]) if reads_all else self._code.list_session_names()
 
     # --- what the trace implies ------------------------------------------------------------------------------------
 
@@ -108,7 +115,7 @@ class RunDependencies:
         users = {program for seen in bytecode.values() for program in (*seen.lookups, *seen.examiners)}
         is_listed = any(is_bytecode(listing.path) for listing in self._trace.listings)
         is_imported = bytecode and not is_listed and all(self._programs[one].is_python for one in users)
-        if not is_imported or self.code.names(CodeHint.PYTHON_BYTECODE):
+        if not is_imported or self._code.names(CodeHint.PYTHON_BYTECODE):
             return
         for path, seen in bytecode.items():
             self._changes.pop(path, None)
@@ -120,7 +127,7 @@ class RunDependencies:
         program = self._programs[number]
         if not (program.is_shell or program.is_python or program.is_perl):
             return False
-        if program.script == b"-" or self.code.names(CodeHint.EVALUATION):
+        if program.script == b"-" or self._code.names(CodeHint.EVALUATION):
             return True
         piped = (use for use in self._trace.device_paths if _DESCRIPTOR.fullmatch(use[1]))
         names = {posixpath.basename(path) for one, path in (*self._trace.read_outputs, *piped) if one == number}
@@ -128,7 +135,7 @@ class RunDependencies:
         return any(program.is_shell or name == script or name.endswith((b".py", b".pl", b".pm")) for name in names)
 
     def _judge_time_use(self, number: int) -> TimeUse:
-        use = self.code.find_time_use(self._programs[number])
+        use = self._code.find_time_use(self._programs[number])
         return use or (TimeUse.MOST if self._has_unseen_code(number) else TimeUse.NONE)
 
     # --- paths -----------------------------------------------------------------------------------------------------
@@ -174,7 +181,7 @@ class RunDependencies:
 
     def _is_argument(self, path: bytes, program: int) -> bool:
         words = filter(None, self._programs[program].arguments)
-        return self.code.names_folder(path) or any(
+        return self._code.names_folder(path) or any(
             posixpath.normpath(self._observed.lengthen(word)) == path for word in words
         )
 
@@ -186,7 +193,7 @@ class RunDependencies:
             is_usual = change is not None and change.kind is EntryKind.FOLDER and seen.creation_mode == mode
         else:
             is_usual = (
-                change is None and seen.status.mode == stat.S_IFDIR | mode and not self.code.names(CodeHint.UMASK)
+                change is None and seen.status.mode == stat.S_IFDIR | mode and not self._code.names(CodeHint.UMASK)
             )
         condition = PathCondition(seen.status, output=OutputUse.ENSURE_FOLDER, may_be_absent=True, modes=(mode,))
         return condition if is_usual else None
@@ -242,13 +249,13 @@ class RunDependencies:
             is_command = (
                 program.is_shell and self._has_plain_shell and program.arguments == [b"-c", self._request.command]
             )
-            patterns = list_patterns(self._request.command) if is_command and not self.code.has_bare_script else ()
+            patterns = list_patterns(self._request.command) if is_command and not self._code.has_bare_script else ()
             yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
 
     def _is_for_imports(self, use: ListingUse) -> bool:
-        if use is ListingUse.WHOLE or self.code.names(CodeHint.PYTHON_LISTING):
+        if use is ListingUse.WHOLE or self._code.names(CodeHint.PYTHON_LISTING):
             return False
-        return use is ListingUse.IMPORT or not self.code.has_packages
+        return use is ListingUse.IMPORT or not self._code.has_packages
 
 
 def _is_folder(status: FileStatus | None) -> bool:

@@ -130,7 +130,7 @@ class JobCache:
                 found = RunDependencies(request, reply, self._variables, stdin.read(SEARCHED_BYTES_MAX))
             return found.find_obstacle() or CachedRun(
                 key=self._make_key(request),
-                settings=self._find_settings(request).summarize(found.code.list_session_names()),
+                settings=self._find_settings(request).summarize(found.list_session_names()),
                 paths=found.list_paths(),
                 listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
                 reply=RunReply(

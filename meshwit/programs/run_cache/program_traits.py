@@ -31,6 +31,13 @@ class CodeHint(enum.Enum):
     EVALUATION = rb"e(?<![\w.-]e)((val|xec)\(|val\s+([\"'$`<]|join|do\b))|runpy"
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
     WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
+    ANY_VARIABLE = (
+        rb"(^|[\n;&|({`]|-c)[ \t]*(set|(export|declare|typeset)( -[px]+)*)[ \t]*([\n;&|)>`]|\Z)|compgen|\$\{!\w+[*@]?\}|"
+        rb"eval\s[^\n]{0,200}\\\$\{?\$|[%$]ENV\b(?!\{[\"']?\w+[\"']?\}|\.\w)|Sys\.getenv\(\)|process\.env(?!\.)|"
+        rb"(os\.environb?|os\.getenv|import environ|ENVIRON)\b"
+        rb"(?!(\[|(\.get|\.setdefault)?\()\s*[\"']\w+[\"']\s*[\]),])"
+    )
+    """It lists variables, or computes their names."""
     UMASK = rb"umask"
     PERL_TIMES = rb"\bl?stat\b|-[MAC]\b|XSLoader|DynaLoader|syscall"
     COMPILER_TIMES = rb"__TIMESTAMP__|GCC\s+dependency"
@@ -153,6 +160,16 @@ class ProgramTraits:
             if re.fullmatch(rb"-[a-z]*o|-[WX]", word):  # it has a value
                 next(words, None)
         return b"-"
+
+    @property
+    def prints_variables(self) -> bool:
+        """Whether it is `env` without a command, `printenv` without a name, or `jq` with its function `env`."""
+        if self.name == b"jq":
+            return any(re.search(rb"\benv\b", word) for word in self.arguments)
+        pairs = zip([b"", *self.arguments], self.arguments, strict=False)
+        return self.name in (b"env", b"printenv") and all(
+            word.startswith(b"-") or b"=" in word or before in (b"-u", b"--unset") for before, word in pairs
+        )
 
     @property
     def overwrites_anyway(self) -> bool:

@@ -17,11 +17,15 @@ _OF_SESSION: Final = re.compile(
 )
 """They differ between two terminals of one user."""
 _NAME: Final = re.compile(rb"[A-Z][A-Z0-9_]{2,}")
+_PREVIOUS_FOLDER: Final = re.compile(rb"\b(cd|pushd)\s+(-\S+\s+)*-(?![\w-])|~-")
+ALL_NAMES: Final = b"*"
+"""Stands for every variable of a session, except meshwit's own, which differ in each job."""
 
 
 def find_session_names(code: bytes) -> frozenset[bytes]:
-    """The variables of a session that a script or a binary names."""
-    return frozenset(filter(_OF_SESSION.fullmatch, set(_NAME.findall(code))))
+    """The variables of a session that a script names."""
+    implied = [b"OLDPWD"] if _PREVIOUS_FOLDER.search(code) else []
+    return frozenset(filter(_OF_SESSION.fullmatch, {*_NAME.findall(code), *implied}))
 
 
 class RunSettings:
@@ -34,10 +38,13 @@ class RunSettings:
     def summarize(self, session_names: frozenset[bytes]) -> SettingsDigest:
         """What an entry stores."""
         if session_names not in self._digests:
+            counts_all = ALL_NAMES in session_names
             counted = dict(self._others) | {
                 b"the variable " + name: value
                 for name, value in self._variables.items()
-                if name in session_names or not _OF_SESSION.fullmatch(name)
+                if name in session_names
+                or not _OF_SESSION.fullmatch(name)
+                or (counts_all and not name.startswith(b"MESHWIT_"))
             }
             tags = {name: digest_of((name, value))[0] for name, value in counted.items()}
             self._digests[session_names] = SettingsDigest(digest_of(sorted(counted.items())), tags, session_names)
