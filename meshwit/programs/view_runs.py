@@ -177,7 +177,8 @@ class _KeptView:
         if view.launcher.has_sigill or reply.status == 128 + signal.SIGILL:
             detail = f"used an instruction that the processor of {program.host.name} lacks"
             return ViewFault(ViewFaultKind.PROCESSOR, detail)
-        if reply.timed_out and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
+        may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
+        if reply.timed_out and may_repeat and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
             return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         for name in find_reported(read_errors(view.private), os.environ.get("PATH")):
             return ViewFault(ViewFaultKind.UNSUPPORTED, f"needed {name}, which only {program.host.name} has")

@@ -200,6 +200,20 @@ def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
 
 
 @long
+def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
+    with desk_of(2, "--slots", "1") as desk:
+        del desk.caller.variables[RECALL_VARIABLE]
+        slow = "tbf rate 16mbit burst 32kb latency 200ms"
+        desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
+        shell = desk.shell("work")
+        done = shell("each -j4 'sleep 20; : {}' ::: 1 2 3 4")
+        assert "repeated" not in done.stderr and "2 on d1" in done.stderr
+        line = "meshwit exec --requires 'not home' --timeout 8 'echo half > out; cksum < big'"
+        shell(f"head -c 60M /dev/urandom > big; {line}", 124)
+        assert shell("cat out").stdout == "half\n"
+
+
+@long
 def test_lookups_behind_prefetched_blocks_count_as_waiting():
     """The other device is late, and is sent the file that the first two runs have read while it only looks up names."""
     with desk_of(2, "--slots", "1") as desk:

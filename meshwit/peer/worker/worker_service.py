@@ -218,7 +218,11 @@ class WorkerService:
     def has_idle_slot_for(self, leader: PeerId, step: int) -> bool:
         """Whether this device hosts a leader's step, and could start another of its tasks at once."""
         hosted, pool = self.host.find(leader, step), self.pools.shared
-        return hosted is not None and hosted.granted > 0 and isinstance(pool, WorkerPool) and pool.free_slots > 0
+        if hosted is None or hosted.granted <= 0 or not isinstance(pool, WorkerPool):
+            return False
+        if hosted.tasks_per_slot > 1:  # its tasks run outside the shared pool
+            return pool.free_slots > len(hosted.running)
+        return pool.free_slots > 0
 
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
         """Whether the tasks of a caller on another device see its files here."""
