@@ -74,6 +74,7 @@ class PreparedRun(NamedTuple):
         append_only, overwritten: see `Attempt`.
         wants_cache: see `CommandOptions.cache`.
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
+        title: names it in `meshwit explain`.
     """
 
     packed: Packed
@@ -91,6 +92,7 @@ class PreparedRun(NamedTuple):
     wants_cache: bool = False
     restored: Packed | None = None
     miss: str = ""
+    title: str = ""
 
     @property
     def is_private(self) -> bool:

@@ -181,7 +181,8 @@ class Settlement:
             except FileNotFoundError as reason:  # another device may name a blob that it never sent
                 outcome = Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
         if isinstance(outcome, Discard):
-            self._log.add(item, reply.device, attempt, outcome.detail, CacheUse(is_hit=bool(run.restored)))
+            use = CacheUse(is_hit=bool(run.restored))
+            self._log.add(item, reply.device, attempt, outcome.detail, cache=use, title=run.title)
             if run.restored:  # nothing has run, so this is no repeat
                 return run.course._replace(may_restore=False, cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
@@ -191,7 +192,7 @@ class Settlement:
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
         use = CacheUse(is_hit=bool(run.restored), miss=run.miss, obstacle=self._store(entry, reply))
-        self._log.add(item, reply.device, attempt, cache=use)
+        self._log.add(item, reply.device, attempt, cache=use, title=run.title)
         if (run.in_place and not attempt.observations) or reply.why_in_place:
             self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone
             self.destination.note_work_in_place()

@@ -50,6 +50,7 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         repeated_because: completes "it ..."; empty if it counted.
         paths: by what it did with them, how many there were, and some of them.
+        title: for an item whose number means nothing to the user, such as a recipe.
     """
 
     item: int
@@ -58,6 +59,12 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     repeated_because: str = ""
     paths: dict[str, tuple[int, list[str]]] = {}
     cache: CacheUse = _NO_CACHE
+    title: str = ""
+
+    @property
+    def name(self) -> str:
+        """That of its item."""
+        return f"item {self.item} ({self.title})" if self.title else f"item {self.item}"
 
     def describe(self) -> Iterator[str]:
         """Lines for people."""
@@ -82,14 +89,23 @@ class AttemptLog:
         self._file, self._size = _log_folder() / re.sub(r"[^A-Za-z0-9-]", "_", job), 0
 
     def add(
-        self, item: int, device: str, attempt: Attempt, repeated_because: str = "", cache: CacheUse = _NO_CACHE
+        self,
+        item: int,
+        device: str,
+        attempt: Attempt,
+        repeated_because: str = "",
+        *,
+        cache: CacheUse = _NO_CACHE,
+        title: str = "",
     ) -> None:
         """Note how an attempt has ended."""
         is_brief = self._size > BYTES_MAX and not repeated_because
         if is_brief and not (cache.miss or cache.obstacle):
             return
         paths = {} if is_brief else {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
-        logged = LoggedAttempt(item, device, bool(attempt.observations), repeated_because, paths=paths, cache=cache)
+        logged = LoggedAttempt(
+            item, device, bool(attempt.observations), repeated_because, paths=paths, cache=cache, title=title
+        )
         data = msgspec.msgpack.encode(logged)
         with contextlib.suppress(OSError):
             if not self._size:
@@ -144,7 +160,7 @@ def explain_attempts(job: str, item: int | None) -> list[str]:
             if attempt.item == item:
                 lines += attempt.describe()
             elif item is None and attempt.repeated_because:
-                lines.append(f"item {attempt.item} was repeated, because it {attempt.repeated_because}")
+                lines.append(f"{attempt.name} was repeated, because it {attempt.repeated_because}")
             elif item is None:
-                lines += (f"item {attempt.item} {phrase}" for phrase in attempt.cache.describe())
+                lines += (f"{attempt.name} {phrase}" for phrase in attempt.cache.describe())
     return lines

@@ -140,6 +140,17 @@ def test_cache(shell):
     first = shell("echo 1 >a; echo 2 >b; meshwit make -j --cache; cat *.out").stdout.split()
     second = shell("rm *.out; echo 3 >b; meshwit make -j3 --cache && make -q && cat *.out").stdout.split()
     assert second[:3] == [*first[:2], "3"]
+    explain = re.search(r"meshwit explain \w+", shell("rm b.out; echo 4 >b; meshwit make --cache").stderr)[0]
+    assert ">b.out) missed the cache: b has changed" in shell(explain).stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("makefile", ["a:\n\tsort missing\n", "a: no-rule\n"])
+def test_a_failed_build_is_a_failed_job(desk, shell, makefile):
+    (shell.folder / "Makefile").write_text(makefile)
+    shell("meshwit make", 2)
+    job = max(desk.caller.get("jobs"), key=lambda job: job["started"])
+    assert "failed" in shell(f"meshwit status {job['id']}", code=None).stdout
 
 
 @pytest.mark.long

@@ -88,6 +88,8 @@ def _run_job(arguments: Sequence[str], streams: RunStreams, options: CommandOpti
         command = ["make", *limit_jobs(arguments, JOBS_PER_SLOT * build.slots)]
         with subprocess.Popen(command, env=hook.add_to(os.environ), close_fds=False) as make:
             launcher.catch_signals(partial(_forward, make))
+        if make.returncode > 0:
+            build.fail(f"exit code {make.returncode}")
     for line in (summary := build.summarize("command")):
         print_message(line)
     if summary and (options.cache or build.fallbacks):

@@ -72,6 +72,10 @@ class ViewBuild:
             lines.append(f"{len(self.fallbacks):,} came back to this device; the first {self.fallbacks[0]}")
         return lines
 
+    def fail(self, error: str) -> None:
+        """Record that the build tool has failed. Steps that ran in their launchers report no status."""
+        self._job.fail(error)
+
     def end(self, noun: str) -> None:
         """End the job, with the summary in its log."""
         for line in self.summarize(noun):

@@ -79,7 +79,7 @@ def detach_runs(
         home=streams.home,
         output_folder=b"",
     )
-    queue = msgspec.structs.replace(queue, title=queue.title or streams.name)
+    queue = msgspec.structs.replace(queue, title=streams.title)
     job, terms = submit_runs(streams.peer, details, list(plan.runs), queue)
     if not terms.starts_at_home:
         await_folder(streams.peer, job, log_warning, runs_programs=True, is_scheduled=queue.is_scheduled)

@@ -55,7 +55,7 @@ def hand_over(job: CommandJob, streams: RunStreams, rules: RunRules, background:
     folder = (background or detaching.make_output_folder()) if queue.detach else None
     job.reserve_table()
     details = _describe(job, streams, rules, jobs, folder)
-    queue = msgspec.structs.replace(queue, title=queue.title or streams.name)
+    queue = msgspec.structs.replace(queue, title=streams.title)
     job_id, terms = submit_runs(peer, details, runs, queue, tasks_per_slot=streams.count_per_slot(jobs, slots))
     try:
         if folder is not None:

@@ -169,10 +169,9 @@ class RunStreams:
     def _survey(self, members: Sequence[PeerView]) -> None:
         view = self.folder.view
         self.copying = list_copying(self._placement.requires, members, view.arch) if view else {}
-        others = (member for member in members if member.own and not member.me and member.state == "alive")
         self.has_viewing_peers = view is not None and any(
             ATTACHED_PROGRAMS in member.capabilities and not explain_copying(member.capabilities, view.arch)
-            for member in others
+            for member in _select_own_others(members)
         )
         self._surveyed_at = time.monotonic()
 
@@ -285,8 +284,7 @@ class RunStreams:
         """See `OwnDevices`. Only a device with a file view has a run cache."""
         with contextlib.suppress(PeerError):
             members = self.peer.peers() if self.peer and not self.is_alone else []
-            others = (member for member in members if member.own and not member.me and member.state == "alive")
-            asked = names or [member.name for member in others if FILE_VIEW in member.capabilities]
+            asked = names or [member.name for member in _select_own_others(members) if FILE_VIEW in member.capabilities]
             targets = [f"mine and peer == {name!r}" for name in asked if "\\" not in repr(name)]
             yield from self._ask(request, timeout_s, targets)
 
@@ -370,3 +368,7 @@ class RunStreams:
                 self.warn(
                     f"{names} is left out: it {reason}" if names in reasons else f"{names} are left out: each {reason}"
                 )
+
+
+def _select_own_others(members: Sequence[PeerView]) -> list[PeerView]:
+    return [member for member in members if member.own and not member.me and member.state == "alive"]

@@ -90,7 +90,7 @@ class AttachedJob:
         while isinstance(outcome, RunCourse):
             if relay.is_interrupted:
                 return relay.invocation.signal_status
-            prepared = self._prepare(command, relay, outcome)
+            prepared = self._prepare(command, relay, outcome)._replace(title=describe_input(title))
             stream = self._choose_stream(prepared, away=is_idle_here is not None)
             with self._explaining_errors(relay, outcome):
                 packed = prepared.restored or self._await_attempt(prepared, stream, label, relay, is_idle_here)
@@ -117,6 +117,13 @@ class AttachedJob:
         for warning in outcome.warnings:
             relay.invocation.warn(str(warning))
         return status
+
+    def fail(self, error: str) -> None:
+        """Count a failure outside the job's runs, unless one of them has failed."""
+        with self._lock:
+            if not self._failed:
+                self.main.report(uncounted=-1)
+                self._count_failure(ItemLabel(1, next(self._numbers), describe_input(self._streams.name)), error)
 
     def close(self) -> None:
         """End the job, and kill what still runs."""
@@ -162,12 +169,12 @@ class AttachedJob:
         """The packed reply; None if a signal has ended the wait."""
         self._unfinished.add(label.number)
         future = stream.submit_many([prepared.packed], labels=[label])[0]
-        due = time.monotonic() + QUEUED_S
+        due, is_withdrawn = time.monotonic() + QUEUED_S, False
 
         def check_queue() -> None:
-            nonlocal due
+            nonlocal due, is_withdrawn
             if is_idle_here and time.monotonic() > due and is_idle_here():
-                self._withdraw(label.number)
+                is_withdrawn |= self._withdraw(label.number)
                 due = time.monotonic() + QUEUED_S
 
         if not relay.follow(future, partial(self._read_running, label.number), check_queue):
@@ -175,14 +182,18 @@ class AttachedJob:
             return None
         if not self.main.has_ended:
             self._unfinished.discard(label.number)
+            if is_withdrawn and future.exception():
+                self._fall_back(relay, "waited for another device while this one was idle")
         return future.result()
 
-    def _withdraw(self, number: int) -> None:
-        """Fail a run unless it has started."""
+    def _withdraw(self, number: int) -> bool:
+        """Fail a run unless it has started. Returns whether it was still waiting."""
         peer, route = self._streams.peer, f"jobs/{self._streams.job}"
         with contextlib.suppress(PeerError):
             if peer and peer.call(f"{route}/item-output", ItemOutput, {"number": number}).item.state == "waiting":
                 peer.call(f"{route}/steer-item", object, {"action": "skip", "number": number})
+                return True
+        return False
 
     def _read_running(self, number: int, cursor: OutputCursor) -> OutputChunk | None:
         self._has_started |= bool(cursor.attempt)
@@ -194,7 +205,7 @@ class AttachedJob:
     def _explaining_errors(self, relay: StreamRelay, course: RunCourse) -> Iterator[None]:
         try:
             yield
-        except (PeerError, OSError):
+        except (PeerError, OSError, LocalFallbackError):
             raise
         except (Exception, CancelledError) as error:
             reason = str(error).partition("\n")[0] or "the job was cancelled"
@@ -234,6 +245,9 @@ class AttachedJob:
         with self._lock:
             self.devices[reply.device] += 1
             if reply.failure:
-                self._failed += 1
-                self.main.report_error(label, reply.failure)
-                self.main.report(failed=self._failed)
+                self._count_failure(label, reply.failure)
+
+    def _count_failure(self, label: ItemLabel, error: str) -> None:
+        self._failed += 1
+        self.main.report_error(label, error)
+        self.main.report(failed=self._failed)
