@@ -32,7 +32,8 @@ class CodeHint(enum.Enum):
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
     WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
     ANY_VARIABLE = (
-        rb"(^|[\n;&|({`]|-c)[ \t]*(set|(export|declare|typeset)( -[px]+)*)[ \t]*([\n;&|)>`]|\Z)|compgen|\$\{!\w+[*@]?\}|"
+        rb"(^|[\n;&|({`]|-c)[ \t]*(set|(export|declare|typeset)( -[px]+)*)[ \t]*([\n;&|)>`]|\Z)|compgen|"
+        rb"\$\{!\w+[*@]?\}|"
         rb"eval\s[^\n]{0,200}\\\$\{?\$|[%$]ENV\b(?!\{[\"']?\w+[\"']?\}|\.\w)|Sys\.getenv\(\)|process\.env(?!\.)|"
         rb"(os\.environb?|os\.getenv|import environ|ENVIRON)\b"
         rb"(?!(\[|(\.get|\.setdefault)?\()\s*[\"']\w+[\"']\s*[\]),])"
