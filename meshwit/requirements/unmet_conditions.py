@@ -59,4 +59,4 @@ def _is_or_are(comparison: Compare) -> str:
             return "is"
         case Size():
             return "are"
-    return "are" if str(comparison.value).isdigit() else "is"
+    return "are" if str(comparison.value).isdigit() and str(comparison.value) != "1" else "is"

@@ -36,7 +36,7 @@ for o in '--block 10 -L2' '-L2 -N3' -L3; do seq 20 | each -k --pipe $o xargs; do
 printf 'x\n>a\nAC>GT\n>b\nGG\n>c\nT' > f; for o in -N1 '--block 11' '-N1 --recend \n'; do each -k --pipe --recstart '>' $o cksum < f; done; each -k --pipepart -a f --block 8 --recstart '>' cksum
 seq 20 > s; seq 9 > t; for o in '--block 10' '--block 10 --header :' '-j2 --block -2' '-j1 --recend 1\n'; do each -k --pipepart $o cksum :::: s t; done
 seq 500000 > b; each -kj2 --pipepart -a b cksum; : > e; each --pipepart -a e wc
-each -kt --tag echo ::: a 'b c' 2> >(grep ^echo > ../e); wait $!; cat ../e; each --shuf echo ::: a b c :::+ 1 2 3 ::: x y | sort
+each -kt --tag echo ::: a 'b c' 2> ../e; grep ^echo ../e; each --shuf echo ::: a b c :::+ 1 2 3 ::: x y | sort
 """.strip().splitlines()  # noqa: E501
 
 
