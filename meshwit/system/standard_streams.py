@@ -23,6 +23,17 @@ _SPLICE_F_NONBLOCK: Final = 2
 _IS_WINDOWS: Final = sys.platform == "win32"
 
 
+def take_stdin() -> int:
+    """Move stdin to a new descriptor, which is returned, and leave an empty one in its place.
+
+    On Windows, loading a library such as numpy hangs for as long as another thread waits for a pipe on descriptor 0.
+    """
+    descriptor = os.dup(0)
+    with open(os.devnull, "rb") as empty:
+        os.dup2(empty.fileno(), 0)
+    return descriptor
+
+
 def count_unread(pipe: int) -> int:
     """The bytes that wait at the reading end of a pipe; 0 on Windows."""
     return 0 if _IS_WINDOWS else int.from_bytes(_fcntl.ioctl(pipe, _termios.FIONREAD, bytes(4)), sys.byteorder)

@@ -21,6 +21,7 @@ from meshwit.cli.hosting.up_screens import PlainScreen
 from meshwit.client.connection import waiting_peers
 from meshwit.client.device.background_peer import ChildMessage
 from meshwit.peer.control.runtime_file import own_folder
+from meshwit.system.standard_streams import take_stdin
 
 LOG_NAME: Final = "peer.log"
 """File name of the log: in the profile folder, or in the home folder until the profile is known."""
@@ -117,7 +118,7 @@ class AskingChildPrompt(TerminalPrompt):
     def __init__(self, child: Child) -> None:
         super().__init__()
         self._child = child
-        self._lines = LineReader(0, self._on_input_closed)
+        self._lines = LineReader(take_stdin(), self._on_input_closed)
         self._input_ended = asyncio.Event()
         self._has_default = False
 

@@ -22,6 +22,7 @@ from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.display_text import one_line
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.stored_callers import TrainingOrder
+from meshwit.system.standard_streams import take_stdin
 from meshwit.workspace.ahead.change_log import ChangeLog
 from meshwit.workspace.ahead.file_capture import FileCapture
 from meshwit.workspace.ahead.stand_in import find_stand_in
@@ -56,8 +57,8 @@ def run_order(order: TrainingOrder) -> str:
     return ""
 
 
-def _stop_with_stdin() -> None:
-    os.read(sys.stdin.fileno(), 1)
+def _stop_with_stdin(descriptor: int) -> None:
+    os.read(descriptor, 1)
     _thread.interrupt_main()
 
 
@@ -66,7 +67,7 @@ def main() -> str | None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     order = msgspec.json.decode(sys.stdin.buffer.readline(), type=TrainingOrder)
     try:
-        threading.Thread(target=_stop_with_stdin, daemon=True).start()
+        threading.Thread(target=_stop_with_stdin, args=(take_stdin(),), daemon=True).start()
         return one_line(run_order(order), 1000) or None
     except (OSError, ValueError, PeerError) as error:
         return one_line(str(error), 1000)

@@ -18,13 +18,14 @@ from meshwit.peer.rates.activity_rates import RateError
 from meshwit.peer.rates.benchmark_runner import measure_alone
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import controller_versions
+from meshwit.system.standard_streams import take_stdin
 
 
 def main() -> None:
     """Measure the activity named on the command line."""
     answers = os.dup(sys.stdout.fileno())
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # a controller may print
-    threading.Thread(target=_end_with_stdin, daemon=True).start()
+    threading.Thread(target=_end_with_stdin, args=(take_stdin(),), daemon=True).start()
     try:
         registry = installed()
         found = registry.offer.activities.get(sys.argv[1])
@@ -39,8 +40,8 @@ def main() -> None:
         stream.write(answer + b"\n")
 
 
-def _end_with_stdin() -> None:
-    sys.stdin.buffer.read()
+def _end_with_stdin(descriptor: int) -> None:
+    os.read(descriptor, 1)
     os._exit(1)  # its worker process ends too, when its own stdin closes
 
 

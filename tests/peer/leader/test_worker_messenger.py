@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pytest
 
 from meshwit.codec import Codec
 from meshwit.files import eviction
@@ -24,6 +25,7 @@ from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_messenger import WorkerMessenger
 from meshwit.peer.protocol.tasks import AssignBatch, CloseStep, OpenStep, Span
 from meshwit.peer.sched.effects import Assign
+from tests.portability import IS_WINE
 
 ME = PeerId("me")
 PEERS = [PeerId(f"peer{number}") for number in range(9)]
@@ -180,6 +182,7 @@ def test_step_ended_while_storing_never_opens(tmp_path):
     play(tmp_path, story)
 
 
+@pytest.mark.skipif(IS_WINE, reason="Wine updates the access time when a file is examined")
 def test_shared_buffers_are_pinned_while_the_step_runs(tmp_path):
     async def story(leader):
         leader.open(PEERS[0], LARGE)
