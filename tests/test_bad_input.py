@@ -17,6 +17,7 @@ from meshwit.client.session import load_program
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 from tests.mischief import Mischief
+from tests.portability import IS_WINDOWS
 
 PATIENCE_S = 60.0
 REGISTRY = Registry([*installed().controllers.values(), Mischief()])
@@ -89,7 +90,7 @@ FAULTS = [
     ("WrongType", "Mischief.WrongType did not return a value of type Int.*three"),
     ("Unsendable", "module"),
     ("HardExit", r"exit code 7 \(os._exit\)"),
-    ("Crash", "SIGSEGV"),
+    ("Crash", "access violation" if IS_WINDOWS else "SIGSEGV"),
 ]
 
 

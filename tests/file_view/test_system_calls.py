@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.workspace.file_view.mounted_view import DROP_VARIABLE
 from tests.file_view.user_hosts import desk_of
 from tests.workspace.generated_jobs import describe
 
@@ -17,7 +16,7 @@ CALLS = f"{sys.executable} -S {Path(__file__).with_name('random_calls.py')}"
 
 @pytest.mark.parametrize(
     ("count", "variables"),
-    [(20, ""), pytest.param(1500, "", marks=long), pytest.param(100, f"{DROP_VARIABLE}=1", marks=long)],
+    [(20, ""), pytest.param(1500, "", marks=long), pytest.param(100, "MESHWIT_FILE_VIEW_DROP=1", marks=long)],
     ids=["few", "all", "older kernel"],
 )
 def test_view_system_calls_match_disk(count, variables):

@@ -55,7 +55,7 @@ def test_a_job_without_a_ledger_needs_consent_to_write_again(has_ledger, repeate
 def test_files_that_an_older_release_exported_are_known(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     (file := tmp_path / "a.png").write_text("a")
-    SYSTEM.cache_folder().mkdir(exist_ok=True)
+    SYSTEM.cache_folder().mkdir(parents=True, exist_ok=True)
     (SYSTEM.cache_folder() / "written-files.json").write_text(json.dumps({str(file): [1, file.stat().st_mtime_ns]}))
     assert list(FileStore().list_exported([file])) == [file]
     file.write_text("edited")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import sys
 
 import pytest
 
@@ -12,6 +13,8 @@ from tests.released.releases import SURFACES, TODAY, Release, releases, surface_
 @pytest.mark.parametrize("release", releases(), ids=lambda release: release.name)
 @pytest.mark.parametrize("name", SURFACES)
 def test_released_surface_is_preserved(name: str, release: Release) -> None:
+    if name == "messages" and sys.platform != "linux":
+        pytest.skip("it imports every module, and only Linux has those of the file view")
     losses = importlib.import_module(f"tests.released.{name}").losses(release.surface(name), surface_of(TODAY, name))
     assert losses == [], f"lost since {release.name}:\n" + "\n".join(losses)
 

@@ -22,7 +22,7 @@ from tests.netlab import Netlab, missing
 from tests.systems.guests import GUESTS, WINE_ENDED, build_folder
 
 HERE = Path(__file__).parent
-TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis")
+TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis", "pip")
 SHORT_SUITE = (
     "tests/system",
     "tests/test_whole_files.py",

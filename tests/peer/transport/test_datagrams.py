@@ -16,6 +16,7 @@ from wire_mesh import key, run
 from meshwit.peer.transport import sockets
 from meshwit.peer.transport.datagrams import DatagramKind, Datagrams
 from meshwit.system.windows import Windows
+from tests.portability import IS_WINDOWS
 
 A, B = key("a").id, key("b").id
 
@@ -88,7 +89,8 @@ def test_attack_outsider_datagrams():
             one.datagrams.send(there, DatagramKind.GOSSIP, b"of another mesh")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as raw:
                 good = sealer(A, NEW).seal(DatagramKind.GOSSIP, b"good")
-                for datagram in (b"", b"junk", os.urandom(1400), os.urandom(1500), good[:-1] + b"\0", good, good):
+                shortest = b"x" if IS_WINDOWS else b""  # there, asyncio drops an empty one
+                for datagram in (shortest, b"junk", os.urandom(1400), os.urandom(1500), good[:-1] + b"\0", good, good):
                     raw.sendto(datagram, there)
             await other.until(lambda: other.datagrams.stats().messages_in == 8)
             assert [payload for _, _, payload in other.got] == [b"good"]

@@ -24,6 +24,7 @@ from meshwit.peer.protocol.tasks import (
 )
 from meshwit.peer.sched.rate_model import RatePrior
 from tests.peer.worker.small_engines import PATIENCE_S, Stage, Stranger, WatchedJob, small_mesh, until
+from tests.portability import IS_WINDOWS
 
 pytestmark = pytest.mark.usefixtures("no_leaks")
 
@@ -214,7 +215,8 @@ def test_worker_crash_is_reported_and_retried(stage, tmp_path):
         (tmp_path / "gate").touch()
         outcome = await job.ends()
         assert outcome.variables["ys"] == [0, 1, 2]
-        assert len(died) == 1 and died[0].peer in {"e0", "e1", "e2"} and "killed" in died[0].cause
+        assert len(died) == 1 and died[0].peer in {"e0", "e1", "e2"}
+        assert ("exit code" if IS_WINDOWS else "killed") in died[0].cause
 
     stage.run(main())
 
