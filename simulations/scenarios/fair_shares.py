@@ -79,6 +79,6 @@ FAIR_SHARES: Final = Scenario(
         Figure("unfinished jobs", "sum", "", 0),
         Figure("wait at the head of its owner's queue", "max"),
     ),
-    sizes=(6,),
+    sizes=(12,),  # with fewer jobs, waiting for two tasks of others can cost a person 5 % of their share
     long_sizes=(50,),
 )
