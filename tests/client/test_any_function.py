@@ -363,7 +363,7 @@ list(meshwit.map(work, range(2)))
 
 
 def test_task_log_records_reach_caller(program: Path) -> None:
-    done = run_program(program, LOGGING)
+    done = run_program(program, LOGGING, limit_s=180)  # under Wine, each import of sklearn takes 20 s
     lines = (program / "log.txt").read_text().splitlines()
     assert {"shop INFO [1] item 1 as pandas", "root ERROR [0] failed", "ZeroDivisionError: division by zero"} < {*lines}
     assert sorted(done.stdout.splitlines()) == ["[0] printed", "[1] printed"]

@@ -22,6 +22,7 @@ from meshwit.plugins import (
     requires_program,
 )
 from meshwit.testing import context_in, scripts_with
+from tests.portability import needs_posix
 
 
 class Reel(ScriptRecord):
@@ -121,6 +122,7 @@ def test_a_record_can_be_a_parameter(scripts):
     assert scripts.run(script, shots=[{"title": "arrival", "frames": 12}]).returned == [0.5]
 
 
+@needs_posix("tr")
 def test_program_errors_are_reported(scripts):
     assert scripts.value('Programs.Upper("wit")') == "WIT"
     with pytest.raises(AssertionError, match="sh ended with code 3: no paint"):
@@ -163,6 +165,7 @@ def test_excess_progress_warns_and_is_clamped(tmp_path):
     assert reported == [0, 0.5, 1, 1, 0, 0]
 
 
+@needs_posix("tr")
 def test_context_method_is_directly_callable(tmp_path):
     context = context_in(tmp_path)
     assert Programs().Upper(context, "wit") == "WIT"

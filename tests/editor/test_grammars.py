@@ -61,6 +61,7 @@ def test_the_grammars_are_up_to_date_with_the_lexer():
 
 
 @pytest.mark.skipif(not (VSCODE / "node_modules").exists(), reason="needs `npm ci` in editors/vscode")
+@pytest.mark.skipif(not shutil.which("node"), reason="needs node")
 def test_vs_code_token_scopes():
     answer = subprocess.run(
         ["node", Path(__file__).with_name("scopes.js")], input=json.dumps(TEXTS), capture_output=True, text=True

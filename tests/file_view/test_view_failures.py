@@ -15,6 +15,7 @@ from meshwit.workspace.file_view.block_cache import BlockCache
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.netlab import command
+from tests.portability import needs_linux
 
 long = pytest.mark.long
 SLOW_READ = "'(head -c 1M; sleep 2.01; cat) < {} | cksum > {}.sum'"
@@ -164,6 +165,7 @@ def test_files_beyond_the_size_of_the_cache(limit):
         )
 
 
+@needs_linux("file views")
 def test_a_damaged_block_is_absent(tmp_path):
     cache = BlockCache(tmp_path)
     cache.store("00ab", 0, b"content")
