@@ -148,7 +148,7 @@ def test_a_dask_merge(both):
 import os, time, dask.dataframe, meshwit, pandas
 
 def mark(part):
-    time.sleep(0.5)
+    time.sleep(1.5)  # the job must outlast the first import of pandas and Dask in a view
     return part.assign(away={PLACE})
 
 table = pandas.DataFrame({{"id": range(8000), "value": range(8000)}})
