@@ -39,6 +39,10 @@ def test_jobs_keep_to_the_versions_that_they_began_with(first):
     assert wrong == {}
 
 
+def test_a_timer_ignores_the_clock_jump_of_an_earlier_leader():
+    assert play(Task("takeover", 7399820126, 8, 0.0)).faults == []
+
+
 def _faults(seed, scenario="takeover"):
     try:
         return play(Task(scenario, seed, 6, 0.0)).faults

@@ -69,7 +69,8 @@ class CommandResults:
         """Record and return a wait's end, in seconds since job start. It counts from the previous wait's scheduled
         end, not when that was noticed, so all leaders agree."""
         since = None if command.since is None else self.journal.until(command.since)
-        latest = max(at, (at if since is None else since) + command.duration_ms / 1000)
+        start = at if since is None else min(at, since)  # an earlier leader's clock may have been ahead
+        latest = max(at, start + command.duration_ms / 1000)
         until = self.journal.until(command.path)
         if until is None:
             until = latest
