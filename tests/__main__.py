@@ -44,7 +44,8 @@ def run(tool: str, *arguments: str) -> int:
     The tests start thousands of Python processes. They find compiled modules even where none may be written beside the
     sources.
     """
-    environment = os.environ | {"PYTHONPYCACHEPREFIX": str(Path(tempfile.gettempdir()) / "meshwit-tests-compiled")}
+    compiled = Path(tempfile.gettempdir()) / f"meshwit-tests-compiled-{Path.home().name}"  # others cannot write there
+    environment = os.environ | {"PYTHONPYCACHEPREFIX": str(compiled)}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     print(f"== {tool} {' '.join(arguments)}", flush=True)
     return subprocess.call([sys.executable, "-m", tool, *arguments], env=environment)
