@@ -173,3 +173,12 @@ for name, mask in ("a", 0o077), ("b", 0o002):
 """
     run_python(both, code)
     assert both("stat -c %a a b").stdout.split() == ["600", "664"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("folder", ["out", "../made/deep"])
+def test_making_a_folder_again_in_a_later_job_causes_no_repeat(both, folder):
+    line = f"rm -rf {folder}; each 'mkdir -p {folder}; sleep 1; echo > {folder}/{{}}' ::: 1 2 3 4"
+    assert "repeated" not in both(f"{line}; {line}").stderr
+    line = f"rm -rf {folder}; each '[ -d {folder} ] || echo first; mkdir -p {folder}; sleep 1; : {{}}' ::: 1 2 3 4"
+    assert both(line).stdout == "first\n"

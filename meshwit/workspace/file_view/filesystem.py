@@ -106,6 +106,8 @@ class ViewFilesystem:
         if (node := self._layer.find(parent, name)) is None:
             if is_callers and path in self._layer.system_paths:
                 return None
+            if is_callers and self._layer.was_folder(path):
+                record.note_removed_folder(path, self.thread)
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)

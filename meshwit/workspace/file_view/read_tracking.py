@@ -100,6 +100,11 @@ class TaskRecord:
             if has_changed and (now is None or seen.dependence >= Dependence.STATUS):
                 raise describe_change(path)
 
+    def note_removed_folder(self, path: bytes, thread: int) -> None:
+        """The kernel looks up a name twice if it has cached it, which must not count as a test by `mkdir -p`."""
+        if self._lookups[path] == 1 and _accepts_existing_folders(thread):
+            self._lookups[path] = 0
+
     def _is_poll_due(self, path: bytes) -> bool:
         now = time.monotonic()
         first, due = self._polls.setdefault(path, (now, now + POLL_S_MIN))

@@ -140,6 +140,10 @@ class WriteLayer:
         """Whether a node exists only for a mount, and shows nothing of the caller's."""
         return node.status is _STAND_IN or node.origin in self.rules.mount_points
 
+    def was_folder(self, path: bytes) -> bool:
+        """Whether the kernel may still know a folder of an earlier task at this path."""
+        return (node := self._unchanged.get(path)) is not None and node.is_folder
+
     def list_names(self, folder: ViewNode, thread: int | None) -> dict[bytes, int]:
         """The names of a folder with the types of their modes; see `TaskRecord.list_names`."""
         names: dict[bytes, int] = {}
