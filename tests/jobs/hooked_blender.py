@@ -48,6 +48,7 @@ def hooked_studio():
             wrapper.chmod(0o755)
             device.blender = str(wrapper)
 
+    require_netlab()
     with (
         tempfile.TemporaryDirectory(prefix="meshwit-hosts-", dir="/srv") as base,
         own_devices(2, Path(base), "--slots", "1", prepare=prepare) as made,

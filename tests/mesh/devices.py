@@ -23,7 +23,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE
-from tests.netlab import Host, Netlab
+from tests.netlab import Host, Netlab, require_netlab
 
 ROOT = Path(__file__).parents[2]
 PATIENCE_S = 40.0
@@ -218,7 +218,8 @@ def wait_until_all_know(devices: list[Device]) -> None:
 
 @contextmanager
 def devices(count: int, folder: Path) -> Iterator[tuple[Netlab, list[Device]]]:
-    """So many devices on one network."""
+    """So many devices on one network. Skips the test where there can be none."""
+    require_netlab()
     with Netlab(count) as lab:
         made = [Device(lab.host(index), folder / f"d{index}", f"d{index}") for index in range(count)]
         try:

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
+from tests.netlab import require_netlab
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 FILE_MEANS = {"MESHWIT_FILE_VIEW": os.environ.get("MESHWIT_TEST_FILE_VIEW", "off"), "MESHWIT_FILE_VIEW_RECALL": "off"}
@@ -47,6 +48,7 @@ def separate_hosts(count=2, *options, blender=""):
                 (device.folder / name).mkdir()
                 device.variables[variable] = str(device.folder / name)
 
+    require_netlab()
     with (
         tempfile.TemporaryDirectory(prefix="meshwit-hosts-", dir="/srv") as base,
         own_devices(count, Path(base), *options, prepare=separate) as made,

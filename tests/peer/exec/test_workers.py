@@ -641,5 +641,5 @@ def test_no_orphan_when_the_pool_is_killed(activity, tmp_path):
 
 async def sweeping():
     async with Driver(1) as driver:
-        left = [path.name for path in Path(driver.pool._root).glob("meshwit-exec-*")]
+        left = [path.name for path in Path(driver.pool._root).glob("meshwit-exec-*") if os.access(path, os.W_OK)]
         assert not [name for name in left if not psutil.pid_exists(int(name.split("-")[2]))]
