@@ -90,7 +90,7 @@ class AttachedJob:
         while isinstance(outcome, RunCourse):
             if relay.is_interrupted:
                 return relay.invocation.signal_status
-            prepared = self._prepare(command, relay, outcome)._replace(title=describe_input(title))
+            prepared = self._prepare(command, relay, outcome)._replace(title=label.text)
             stream = self._choose_stream(prepared, away=is_idle_here is not None)
             with self._explaining_errors(relay, outcome):
                 packed = prepared.restored or self._await_attempt(prepared, stream, label, relay, is_idle_here)

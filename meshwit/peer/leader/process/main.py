@@ -24,6 +24,7 @@ from meshwit.lang.gc_pause import startup_imports
 from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.system import SYSTEM
+from meshwit.system.standard_streams import take_stdin
 
 OBJECTS_PER_COLLECTION: Final = 100_000
 """Script values have no cycles, so frequent collections would only cost time."""
@@ -73,9 +74,8 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM):  # at a shutdown, the peer must first hand over its jobs
         signal.signal(number, signal.SIG_IGN)
     SYSTEM.die_when_closed(int(sys.argv[1]))
-    with open(os.dup(0), "rb") as requests, open(os.dup(1), "wb") as replies, open(os.devnull, "r+b") as null:
-        for descriptor in (0, 1):  # inline activities may print or read
-            os.dup2(null.fileno(), descriptor)
+    with open(take_stdin(), "rb") as requests, open(os.dup(1), "wb") as replies, open(os.devnull, "wb") as null:
+        os.dup2(null.fileno(), 1)  # inline activities may print
         with contextlib.suppress(EOFError):
             with startup_imports():
                 runtime = _load_runtime(*pickle.load(requests))
