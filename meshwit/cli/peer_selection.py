@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import ControlClient, find_all
+from meshwit.client.connection.control_client import ControlClient, find_all, share_cache
 from meshwit.client.device.in_process_peer import ensure_peer, in_process_peer
 from meshwit.client.device.local_peer import connect_to_peer
 from meshwit.peer.control.views import JobView
@@ -28,10 +28,12 @@ def peer_for_jobs(home: Path | None, on: str) -> Iterator[ControlClient]:
     with in_process_peer():
         running, _ = find_all(home)
         if running and not on:
-            yield running[0].client
-            return
-        client = ensure_peer(console.say) if not running and not on and home is None else None
-        yield client if client is not None else connect_to_peer(home, on).client
+            client = running[0].client
+        else:
+            started = ensure_peer(console.say) if not on and home is None else None
+            client = started or connect_to_peer(home, on).client
+        share_cache(client)
+        yield client
 
 
 def warn_if_isolated(client: ControlClient, job: JobView) -> None:

@@ -31,6 +31,13 @@ else:
     subprocess, tempfile = map(lazy_module, ("subprocess", "tempfile"))
 
 
+_peer_caches: dict[tuple[str | None, ...], str] = {}
+
+
+def _read_folder_settings() -> tuple[str | None, ...]:
+    return tuple(map(os.environ.get, ("MESHWIT_HOME", "MESHWIT_CACHE", "XDG_CACHE_HOME")))
+
+
 class Power(NamedTuple):
     """The power supply of a device.
 
@@ -268,7 +275,12 @@ class OperatingSystem(ABC):
 
     def cache_folder(self) -> Path:
         """The user's cache for meshwit. `MESHWIT_CACHE` moves it without moving those of other programs."""
-        return Path(os.environ.get("MESHWIT_CACHE") or platformdirs.user_cache_dir("meshwit", appauthor=False))
+        chosen = _peer_caches.get(_read_folder_settings()) or os.environ.get("MESHWIT_CACHE")
+        return Path(chosen or platformdirs.user_cache_dir("meshwit", appauthor=False))
+
+    def use_peer_cache(self, folder: str) -> None:
+        """Use the cache of the running peer, which may have other variables. An empty name restores the default."""
+        _peer_caches[_read_folder_settings()] = folder
 
     def temporary_folders(self) -> list[Path]:
         """The system's folders for temporary files, the usual one first."""

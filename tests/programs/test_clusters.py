@@ -122,13 +122,11 @@ def test_a_training_waits_for_peers(cluster):
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", ["ssh"], indirect=True)
-def test_a_task_finds_the_cache_of_its_account(cluster):
+def test_a_task_without_a_view_finds_the_cache_of_its_account(cluster):
     _, home, node, shell, add = cluster
     home.run_ok(*add, patience_s=200)
-    assert (
-        shell("unset XDG_CACHE_HOME; each --requires cluster 'echo ${XDG_CACHE_HOME:-~/.cache} #' ::: 1").stdout
-        == f"{node.folder}/.cache\n"
-    )
+    line = "MESHWIT_FILE_VIEW=off each --requires cluster 'echo ${XDG_CACHE_HOME:-~/.cache} #' ::: 1"
+    assert shell(f"unset XDG_CACHE_HOME; {line}").stdout == f"{node.folder}/.cache\n"
 
 
 @pytest.mark.long

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -44,6 +45,7 @@ from meshwit.peer.control.views import (
     UsageQuery,
     UsageRow,
 )
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -396,13 +398,22 @@ class SilentPeer(msgspec.Struct, frozen=True):
 
 def first_alive() -> ControlClient | None:
     """The first peer of this user and device whose process runs; it is not asked whether it answers."""
-    return next((ControlClient(*found) for found in runtime_file.list_running()), None)
+    client = next((ControlClient(*found) for found in runtime_file.list_running()), None)
+    share_cache(client)
+    return client
 
 
 def first_peer() -> ControlClient | None:
     """The first peer of this user and device that answers; None if there is none."""
     running, _ = find_all()
-    return running[0].client if running else None
+    client = running[0].client if running else None
+    share_cache(client)
+    return client
+
+
+def share_cache(client: ControlClient | None) -> None:
+    """Make this process store and find blobs where the peer of its jobs does."""
+    SYSTEM.use_peer_cache(os.fsdecode(client.runtime.cache) if client else "")
 
 
 def find_all(home: Path | None = None) -> tuple[list[RunningPeer], list[SilentPeer]]:

@@ -34,12 +34,18 @@ REPORT_AFTER_S: Final = 1.0
 
 
 class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The content of the file; `for_command` is true for a peer that ends with the command in which it runs."""
+    """The content of the file.
+
+    Attributes:
+        for_command: the peer ends with the command in which it runs.
+        cache: the peer's cache folder, in the encoding of file names. Its clients exchange blobs with it there.
+    """
 
     port: int
     token: str
     pid: int
     for_command: bool = False
+    cache: bytes = b""
 
 
 def home_folder(home: Path | None = None) -> Path:

@@ -167,7 +167,13 @@ class ControlServer:
             listener.bind(("127.0.0.1", 0))
             port: int = listener.getsockname()[1]
             self.port = port
-            content = runtime_file.RuntimeFile(port, runtime_file.new_token(), os.getpid(), self._for_command)
+            content = runtime_file.RuntimeFile(
+                port=port,
+                token=runtime_file.new_token(),
+                pid=os.getpid(),
+                for_command=self._for_command,
+                cache=os.fsencode(SYSTEM.cache_folder().absolute()),
+            )
             access = Access(content.token)
             self._shared = SharedPage(self.folder, access, self.limits)
             application = self._application(access, self._shared)
