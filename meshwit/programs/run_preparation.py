@@ -37,6 +37,8 @@ else:
 
 _SHARED_INLINE_BYTES: Final = 2000
 """Larger parts that all requests share become a blob."""
+_SET_BY_SHELL: Final = {"SHLVL": "1", "_": "meshwit"}
+"""For cached runs. These describe how meshwit was started, and differ even between two lines of a script."""
 
 
 class CommandOptions(NamedTuple):
@@ -202,6 +204,8 @@ class CallerFolder:
             why, is_alone = f"has files that cannot be copied ({reason})", True
         in_place = options.in_place or bool(why)
         is_pinned = in_place or audience >= Audience.HOME or is_for_views
+        traces_inputs = options.cache and self.has_cache and has_view and not options.local_paths
+        variables = {**(_SET_BY_SHELL if traces_inputs else {}), **self._variables.select(needs, options.variables)}
         request = RunRequest(
             command=os.fsencode(command),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -209,10 +213,7 @@ class CallerFolder:
             append_only=list(map(os.fsencode, needs.append_only)),
             stdin=ContentPacker(self.store).data(stdin),
             pipes_stdin=bool(stdin) and options.pipes_stdin,
-            variables={
-                os.fsencode(name): os.fsencode(text)
-                for name, text in self._variables.select(needs, options.variables).items()
-            },
+            variables={os.fsencode(name): os.fsencode(text) for name, text in variables.items()},
             umask=self._umask,
             folder=os.fsencode(self.folder) if is_pinned else b"",
             in_place=in_place,
@@ -229,7 +230,7 @@ class CallerFolder:
             alone=is_alone,
             view=self.view if has_view else None,
             local_paths=options.local_paths,
-            traces_inputs=options.cache and self.has_cache and has_view and not options.local_paths,
+            traces_inputs=traces_inputs,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]

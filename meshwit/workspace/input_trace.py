@@ -7,6 +7,7 @@ Programs are positions in `InputTrace.programs`.
 from __future__ import annotations
 
 import enum
+import re
 
 import msgspec
 
@@ -32,6 +33,11 @@ class TracedProgram(msgspec.Struct, frozen=True, array_like=True):
 
     executable: bytes
     arguments: bytes
+
+    @property
+    def is_python(self) -> bool:
+        """Whether the binary is named like CPython."""
+        return bool(re.search(rb"/python[\d.]*t?\Z", self.executable))
 
 
 class TracedPath(msgspec.Struct, omit_defaults=True):
@@ -63,6 +69,7 @@ class TracedListing(msgspec.Struct, frozen=True, array_like=True):
     names: bytes
     types: bytes
     changed_ns: int
+    is_module_search: bool = False
 
 
 class InputTrace(msgspec.Struct, omit_defaults=True):
@@ -71,6 +78,7 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     Attributes:
         device_paths: the paths outside the view that programs have named, such as those in `/proc`.
         read_outputs: the names of files that programs have read after the run wrote them.
+        script_runners: the programs that have read such a file that was executable.
         has_moved_folders: it has moved or removed a folder, so one path may have meant several things.
         obstacle: why the trace is incomplete; it completes "it ...".
     """
@@ -80,5 +88,6 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     listings: set[TracedListing] = set()
     device_paths: set[tuple[int, bytes]] = set()
     read_outputs: set[tuple[int, bytes]] = set()
+    script_runners: set[int] = set()
     has_moved_folders: bool = False
     obstacle: str = ""

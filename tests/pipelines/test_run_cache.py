@@ -203,8 +203,57 @@ def test_code_outside_the_command_and_its_scripts_gives_no_stale_result(desk):
 
 
 @long
+@needs_tools
+def test_times_count_when_no_script_names_them_or_their_folder(desk):
+    package = f"PYTHONPATH=lib/python3/site-packages {PYTHON} -B -c 'import %s'"
+    commands = [
+        *(package % name for name in ("by_os", "by_pathlib", "by_lookalike")),
+        "~/built/age < .",
+        "a=n; [ in -${a}t other ]; echo $?",
+        "test in $(echo tn- | rev) other; echo $?",
+        "sh steps.log",
+        "zcat sh.gz > d/$$; chmod +x d/$$; d/$$; rm d/$$",
+        f"""{PYTHON} -c 'import os; print(getattr(os, "st" + "at")("in")[8])'""",
+        """perl -e '$_ = "(st" . "at q(in))[9]"; print eval'""",
+    ]
+    setup = """echo '[ in -nt other ]; echo $?' | tee steps.log | gzip > sh.gz; (cd lib/python3/site-packages
+        echo 'import os; print(os.path.getmtime(os.getcwd()))' > by_os.py
+        echo 'import pathlib; print(pathlib.Path.cwd().stat().st_mtime)' > by_pathlib.py
+        echo 'import os\ndef isdir(): print(os.stat(".")[8])\nisdir()' > by_lookalike.py)"""
+    batch = CaseBatch(desk, "unnamed", commands)
+    for edit in (f"{setup}; touch -d @1600000100 .", "touch -d @1600000500 . in"):
+        batch.edit([edit] * len(commands))
+        assert not any(batch.run("--here"))
+    assert all(batch.run("--here")[:3]), explain(batch.shell, batch.messages)
+
+
+@long
+@needs_tools
+def test_an_unknown_program_depends_on_times_and_the_session_unless_they_are_ignored(shell):
+    def run(setup):
+        return shell(f"{setup}; each --here '{MARK}; ./program {{}}' ::: in")
+
+    shell("cp $(command -v sort) program; echo 1 > in")
+    first = run("export WINDOWID=1").stdout
+    assert run("export WINDOWID=1").stdout == first
+    for setup in ("export WINDOWID=2", "export WINDOWID=2; touch in"):
+        assert "see MESHWIT_CACHE_IGNORE" in explain(shell, run(setup).stderr)
+    ignoring = "export MESHWIT_CACHE_IGNORE=times,session"
+    first = run(ignoring).stdout
+    assert run(f"{ignoring} WINDOWID=3; touch in").stdout == first
+    assert first not in (run("touch in").stdout, run(f"{ignoring}; echo 2 > in").stdout)
+    assert "not 'dates'" in run("export MESHWIT_CACHE_IGNORE=dates").stderr
+    line = f"{ignoring}; for time in 1 2; do touch -d @$time in; each --here stat -c %Y ::: in; done"
+    assert shell(line).stdout == "1\n2\n"
+
+
+@long
 def test_python_with_a_native_package_is_restored(shell):
-    (shell.folder / "main.py").write_text("import msgspec; open('out', 'w').write(open('in').read())")
+    (shell.folder / "main.py").write_text(
+        """import importlib.metadata, numpy, pathlib
+assert pathlib.Path().resolve().is_dir() and importlib.metadata.version("numpy")
+numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
+    )
     line = 'each --here "cd $PWD && python main.py" ::: 1'
     done = shell(f"echo 1 > in; {line} 2> /dev/null; touch other; {line}")
     assert "missed" not in done.stderr and "could not" not in done.stderr, explain(shell, done.stderr)
@@ -275,7 +324,11 @@ def test_session_variables_count_when_they_are_read_without_a_name(shell):
         "perl -le 'print $ENV{$_} for grep /^KIT/, keys %ENV'",
         f"""{PYTHON} -c 'import os; print(os.environ["KIT" + "TY_PID"])'""",
         "cd -",
+        "./program | grep ^KIT",
+        "a=KIT; declare -n b=${a}TY_PID; echo $b",
+        f"""{PYTHON} -c 'from os import getenv as get; print(get("KIT" + "TY_PID"))'""",
     ]
+    shell("cp $(command -v env) program")
     for number, script in enumerate(scripts):
         (shell.folder / f"{number}.sh").write_text(script)
     for value in ("/usr", "/etc", "/usr"):

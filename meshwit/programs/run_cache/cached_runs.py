@@ -13,7 +13,7 @@ from meshwit.programs.messages import RunReply
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.observations import FileStatus, ListingUse
 
-MAGIC: Final = b"MWR1"
+MAGIC: Final = b"MWR2"
 """Change it whenever a trace or a condition changes its meaning. Other entries are misses."""
 _DIGEST_BYTES: Final = 32
 

@@ -17,12 +17,12 @@ from meshwit.programs.run_cache.file_contents import check_closed, hash_version
 from meshwit.programs.run_cache.listed_names import digest_names, list_patterns, select_modules
 from meshwit.programs.run_cache.program_traits import CodeHint, ProgramTraits, TimeUse
 from meshwit.programs.run_cache.run_code import RunCode
-from meshwit.programs.run_cache.run_settings import ALL_NAMES
+from meshwit.programs.run_cache.run_settings import ALL_NAMES, IgnoredInput, parse_ignored
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
 from meshwit.workspace.observations import FileStatus, ListingUse
-from meshwit.workspace.paths import display_path, is_bytecode, parents
+from meshwit.workspace.paths import display_path, is_bytecode
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
 """A file that would take longer to hash than a second and than the run is identified by its status instead."""
@@ -50,10 +50,9 @@ class RunDependencies:
             [request.command, stdin, *code, *arguments],
             {path: status for path, status in read.items() if not is_bytecode(path)},
         )
-        self._find_time_use = cache(self._judge_time_use)
+        self._find_time_use, self._has_unseen_code = cache(self._judge_time_use), cache(self._judge_code)
+        self._ignored = parse_ignored(variables)
         self._drop_bytecode(replaced)
-        changed = (path for path, seen in self._trace.paths.items() if seen.write)
-        self._working_folders = {b"/", b"/tmp", *parents(observed.folder + b"/"), *map(posixpath.dirname, changed)}
 
     @property
     def changes(self) -> Entries:
@@ -72,13 +71,15 @@ class RunDependencies:
 
     def list_session_names(self) -> frozenset[bytes]:
         """See `SettingsDigest`."""
+        names = self._code.list_session_names()
         reads_all = (
             any(program.prints_variables for program in self._programs)
             or any(path.endswith(b"/environ") for _, path in self._trace.device_paths)
-            or any(map(self._has_unseen_code, range(len(self._programs))))
             or self._code.names(CodeHint.ANY_VARIABLE)
         )
-        return frozenset([ALL_NAMES]) if reads_all else self._code.list_session_names()
+        if IgnoredInput.SESSION not in self._ignored:
+            reads_all |= any(map(self._may_read_any_variable, range(len(self._programs))))
+        return frozenset([ALL_NAMES, *names]) if reads_all else names
 
     # --- what the trace implies ------------------------------------------------------------------------------------
 
@@ -122,21 +123,27 @@ class RunDependencies:
             if path in replaced or not (seen.is_read and seen.status):
                 del self._paths[path]
 
-    def _has_unseen_code(self, number: int) -> bool:
-        """Whether an interpreter may have run code that was produced during the run, and so was not searched."""
+    def _judge_code(self, number: int) -> bool:
+        """Whether an interpreter may have run code that was not searched, such as code that the run has produced."""
         program = self._programs[number]
-        if not (program.is_shell or program.is_python or program.is_perl):
+        if program.dynamic_hint is None:
             return False
-        if program.script == b"-" or self._code.names(CodeHint.EVALUATION):
+        if self._code.has_unsearched_code(program) or number in self._trace.script_runners:
             return True
         piped = (use for use in self._trace.device_paths if _DESCRIPTOR.fullmatch(use[1]))
         names = {posixpath.basename(path) for one, path in (*self._trace.read_outputs, *piped) if one == number}
+        if names and program.is_shell and self._code.names(CodeHint.SHELL_SOURCING):
+            return True
         script = posixpath.basename(program.script or b"")
-        return any(program.is_shell or name == script or name.endswith((b".py", b".pl", b".pm")) for name in names)
+        return any(name == script or name.endswith((b".py", b".pl", b".pm")) for name in names)
 
     def _judge_time_use(self, number: int) -> TimeUse:
         use = self._code.find_time_use(self._programs[number])
-        return use or (TimeUse.MOST if self._has_unseen_code(number) else TimeUse.NONE)
+        return use or (TimeUse.POSSIBLE if self._has_unseen_code(number) else TimeUse.NONE)
+
+    def _may_read_any_variable(self, number: int) -> bool:
+        program = self._programs[number]
+        return self._has_unseen_code(number) if program.dynamic_hint else not program.is_known_tool
 
     # --- paths -----------------------------------------------------------------------------------------------------
 
@@ -171,19 +178,9 @@ class RunDependencies:
     def _has_times(self, path: bytes, seen: TracedPath) -> bool:
         is_file = seen.status is not None and stat.S_ISREG(seen.status.mode)
         unseen = seen.lookups if is_file and not (seen.write or seen.is_read) else ()  # statx can skip its request
-        for program in {*unseen, *seen.examiners}:
-            use = self._find_time_use(program)
-            if use is TimeUse.ALL:
-                return True
-            if use is TimeUse.MOST and (path not in self._working_folders or self._is_argument(path, program)):
-                return True
-        return path in self._timed
-
-    def _is_argument(self, path: bytes, program: int) -> bool:
-        words = filter(None, self._programs[program].arguments)
-        return self._code.names_folder(path) or any(
-            posixpath.normpath(self._observed.lengthen(word)) == path for word in words
-        )
+        use = max(map(self._find_time_use, {*unseen, *seen.examiners}), default=TimeUse.NONE)
+        is_possible = use is TimeUse.POSSIBLE and not (IgnoredInput.TIMES in self._ignored or _is_clock(seen.status))
+        return use is TimeUse.EVIDENT or is_possible or path in self._timed
 
     def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
         if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
@@ -243,7 +240,7 @@ class RunDependencies:
             found, program = FolderNames(listing.names, listing.types, 0), self._programs[listing.program]
             use = observed.use if (observed := self._observed.listings.get(listing.path)) else ListingUse.SEARCH
             condition = ListingCondition(listing.path, use, listing.changed_ns)
-            if program.is_python and self._is_for_imports(use) and not self._has_unseen_code(listing.program):
+            if listing.is_module_search or (use is not ListingUse.WHOLE and self._lists_only_modules(listing.program)):
                 yield replace(condition, modules=select_modules(found))
                 continue
             is_command = (
@@ -252,10 +249,15 @@ class RunDependencies:
             patterns = list_patterns(self._request.command) if is_command and not self._code.has_bare_script else ()
             yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
 
-    def _is_for_imports(self, use: ListingUse) -> bool:
-        if use is ListingUse.WHOLE or self._code.names(CodeHint.PYTHON_LISTING):
-            return False
-        return use is ListingUse.IMPORT or not self._code.has_packages
+    def _lists_only_modules(self, number: int) -> bool:
+        is_searched = self._programs[number].is_python and not self._has_unseen_code(number)
+        return is_searched and not self._code.names(CodeHint.PYTHON_LISTING)
+
+
+def _is_clock(status: FileStatus | None) -> bool:
+    """The time of a shared folder such as `/tmp` is that of the last temporary file of any program."""
+    shared = stat.S_IFDIR | stat.S_ISVTX | stat.S_IWOTH
+    return status is not None and status.mode & shared == shared
 
 
 def _is_folder(status: FileStatus | None) -> bool:

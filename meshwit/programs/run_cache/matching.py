@@ -13,6 +13,7 @@ from meshwit.programs.messages import RunReply
 from meshwit.programs.run_cache.cached_runs import CachedRun, ListingCondition, OutputUse, PathCondition
 from meshwit.programs.run_cache.file_contents import hash_version, read_names, read_status
 from meshwit.programs.run_cache.listed_names import digest_names, is_module_file, select_modules
+from meshwit.programs.run_cache.run_settings import IGNORE_VARIABLE
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
 from meshwit.workspace.entries import EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import ViewFaultError, join_path
@@ -108,7 +109,7 @@ def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> s
     if (now.modified_ns, now.changed_ns, now.inode) == (before.modified_ns, before.changed_ns, before.inode):
         return ""
     if condition.has_times:
-        return "has changed or has another time, which the run may use"
+        return f"has changed or has another time, which the run may use (see {IGNORE_VARIABLE})"
     return "has changed" if condition.is_read and hash_version(path, now) != condition.digest else ""
 
 

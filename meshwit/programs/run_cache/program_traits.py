@@ -1,8 +1,8 @@
 """What a program does with the things that it learns. Core.
 
-Nearly every program examines its inputs, and no system call shows whether it uses their modification times. So those
-count unless there is evidence to the contrary: the program is a known tool, an interpreter whose code never names them,
-or a binary that imports no such function. A mistake in the other direction costs only a miss.
+No system call shows whether a program uses the times of a file that it examines, or which variables it reads. So they
+count unless the program cannot have used them: it is a known tool, or an interpreter whose code neither names them nor
+computes names or further code. A mistake in the other direction costs only a miss.
 """
 
 from __future__ import annotations
@@ -22,21 +22,34 @@ class CodeHint(enum.Enum):
     SHELL_TIMES = rb"-(?<![\w-]-)(nt|ot|ef)\b|-N\b(?<=[\[t!&|(ao]\s-N)|GLOBSORT"
     PYTHON_TIMES = (
         rb"(st_|get)[mca]time|copystat|\b[lf]?stat\b(?!\([^()]*\)\.st_size)|same(open)?file|tarfile|zip(file|app)|copy(2|tree)|"
-        rb"make_archive|filecmp|py_compile|compileall|ctypes|cffi|distutils|http\.server"
+        rb"make_archive|filecmp|py_compile|compileall|mailbox|pstats|(Rotating|Watched)FileHandler|"
+        rb"file:/|distutils|http\.server"
     )
     PYTHON_LISTING = (
         rb"(list|scan|iter)dir|\b[ir]?glob\b|[.f]walk\b|walk\(|walk as|(copy|rm)tree|rmdir|make_archive|tarfile|"
         rb"zip(file|app)|filecmp|compileall|unittest|pkgutil|mailbox|ctypes|cffi|distutils|http\.server"
     )
-    EVALUATION = rb"e(?<![\w.-]e)((val|xec)\(|val\s+([\"'$`<]|join|do\b))|runpy"
+    SHELL_DYNAMIC = (
+        rb"e(?<![\w.-]e)val\s[^\n]{0,200}[$`]|\b(trap|alias)\s+(\w+=)?\"?[$`]|@P\}|(declare|typeset|local)\s+-\w*n|"
+        rb"(\[(?<![^\s;&|(]\[)|test(?<![^\s;&|(]test))[ \t]"
+        rb"(?!(! )?\"\$\{?\w+\}?\" [\]&|]|[^\n;&|]{0,200}?(?<!\S)(-[a-zA-Z]{1,2}|[!=]?=)\s)[^\n;&|]{0,200}[$`]"
+    )
+    """It computes code, the name of a variable, or the operator of a test."""
+    SHELL_SOURCING = rb"\bsource\s|(^|[\s;&|('\"`])\.[ \t]|BASH_ENV"
+    PYTHON_DYNAMIC = (
+        rb"e(?<![\w.-]e)(val|xec)\b(?![ \t]+[^\s(])|getattr|attrgetter|methodcaller|__(dict|import|builtins|globals)__|"
+        rb"\b(vars|globals|locals|FunctionType)\(|\b(runpy|importlib|inspect|pickle|marshal|shelve|pkgutil|pydoc|"
+        rb"doctest|timeit|ctypes|cffi|tkinter|webbrowser|expandvars|logging\.config)\b"
+    )
+    PERL_DYNAMIC = (
+        rb"\beval(bytes)?\b(?!\s*\{)|[/}|!#][a-z]*ee[a-z]*\s*(;|\Z)|\b(do|require)\s*[$(\"']|"
+        rb"CORE::|Loader|[$%&*]\{\s*[\"']"
+    )
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
-    WORKING_FOLDER = rb"[\"'\s=(](\.[./]*|/tmp/?|/|~/?)([\"';)]|\s(-|\]|\Z)|\n)|cwd|pwd|PWD|(cur|par)dir|Path\(\)"
     ANY_VARIABLE = (
         rb"(^|[\n;&|({`]|-c)[ \t]*(set|(export|declare|typeset)( -[px]+)*)[ \t]*([\n;&|)>`]|\Z)|compgen|"
-        rb"\$\{!\w+[*@]?\}|"
-        rb"eval\s[^\n]{0,200}\\\$\{?\$|[%$]ENV\b(?!\{[\"']?\w+[\"']?\}|\.\w)|Sys\.getenv\(\)|process\.env(?!\.)|"
-        rb"(os\.environb?|os\.getenv|import environ|ENVIRON)\b"
-        rb"(?!(\[|(\.get|\.setdefault)?\()\s*[\"']\w+[\"']\s*[\]),])"
+        rb"\$\{!(?!\w+\[[*@]\])|[%$*]ENV\b(?!\{[\"']?\w+[\"']?\}|\.\w)|Sys\.getenv\(\)|process\.env(?!\.)|"
+        rb"\b(environb?|getenvb?|ENVIRON|SYMTAB)\b(?!(\[|(\.get|\.setdefault)?\()\s*[\"']\w+[\"']\s*[\]),])"
     )
     """It lists variables, or computes their names."""
     UMASK = rb"umask"
@@ -48,16 +61,15 @@ class CodeHint(enum.Enum):
 
 
 class TimeUse(enum.IntEnum):
-    """Whose times count, among the paths that a program has examined."""
+    """Whether a program uses the times of the paths that it examines."""
 
     NONE = 0
-    MOST = 1
-    """All but the folders that the run works in, which most programs examine and all runs change."""
-    ALL = 2
+    POSSIBLE = 1
+    """Its code cannot be searched completely."""
+    EVIDENT = 2
 
 
 _SHELL: Final = re.compile(rb"(ba|da|a)?sh")
-_PYTHON: Final = re.compile(rb"python[\d.]*t?")
 _PERL: Final = re.compile(rb"perl[\d.]*")
 _TOOLCHAIN: Final = re.compile(
     rb"([\w-]+-)?(gcc|g\+\+|cc|c\+\+|cpp|cc1|cc1plus|gfortran|f951|collect2|lto1|as|ld(\.bfd|\.gold)?)(-[\d.]+)?"
@@ -113,7 +125,7 @@ class ProgramTraits:
         above, name = posixpath.split(program.executable)
         if name in (b"busybox", b"coreutils"):
             name = posixpath.basename(program.arguments.partition(b"\0")[0])
-        self.is_python, self.is_perl = bool(_PYTHON.fullmatch(name)), bool(_PERL.fullmatch(name))
+        self.is_python, self.is_perl = program.is_python, bool(_PERL.fullmatch(name))
         is_installed = above.startswith((b"/usr/", b"/bin", b"/nix/store/")) or b"conda" in above or b"/envs/" in above
         self.name = name if is_installed and above != folder else b""
         self.is_shell, self.is_compiler = bool(_SHELL.fullmatch(self.name)), bool(_TOOLCHAIN.fullmatch(self.name))
@@ -130,12 +142,12 @@ class ProgramTraits:
         """None if its code decides."""
         allowed, needed = _TIMELESS_OPTIONS.get(self.name), _TIMELESS_WITH.get(self.name)
         if any(b"filefuncs" in word or b"ts_from_file" in word for word in self.arguments):  # of gawk and ffmpeg
-            return TimeUse.ALL
+            return TimeUse.EVIDENT
         if self.is_text_tool or _MEDIA.fullmatch(self.name) or (allowed and self._has_only(allowed)):
             return TimeUse.NONE
         if needed and re.match(needed, b" ".join(self._options)):
             return TimeUse.NONE
-        return TimeUse.ALL if _OF_METADATA.fullmatch(self.name) else None
+        return TimeUse.EVIDENT if _OF_METADATA.fullmatch(self.name) else None
 
     @property
     def time_hint(self) -> CodeHint | None:
@@ -143,6 +155,20 @@ class ProgramTraits:
         if self.is_shell or self.is_python:
             return CodeHint.SHELL_TIMES if self.is_shell else CodeHint.PYTHON_TIMES
         return CodeHint.PERL_TIMES if self.is_perl else CodeHint.COMPILER_TIMES if self.is_compiler else None
+
+    @property
+    def dynamic_hint(self) -> CodeHint | None:
+        """For an interpreter, how its code hides what it does from a search."""
+        if self.is_shell or self.is_python:
+            return CodeHint.SHELL_DYNAMIC if self.is_shell else CodeHint.PYTHON_DYNAMIC
+        return CodeHint.PERL_DYNAMIC if self.is_perl else None
+
+    @property
+    def is_known_tool(self) -> bool:
+        """Whether it reads no variable of a session that its arguments or scripts do not name."""
+        if self.name == b"jq":  # `env` is a function, which a file or a module may call
+            return not any(re.search(rb"\b(env|import|include)\b|^-\w*f|^--from", word) for word in self.arguments)
+        return self.is_compiler or self.name in _TIMELESS_OPTIONS or self.known_time_use is TimeUse.NONE
 
     @property
     def script(self) -> bytes | None:
@@ -164,9 +190,7 @@ class ProgramTraits:
 
     @property
     def prints_variables(self) -> bool:
-        """Whether it is `env` without a command, `printenv` without a name, or `jq` with its function `env`."""
-        if self.name == b"jq":
-            return any(re.search(rb"\benv\b", word) for word in self.arguments)
+        """Whether it is `env` without a command, or `printenv` without a name."""
         pairs = zip([b"", *self.arguments], self.arguments, strict=False)
         return self.name in (b"env", b"printenv") and all(
             word.startswith(b"-") or b"=" in word or before in (b"-u", b"--unset") for before, word in pairs

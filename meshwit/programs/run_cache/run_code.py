@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import stat
 from collections.abc import Iterable, Mapping
@@ -50,24 +51,10 @@ class RunCode:
         return {path: self._files[path] for path in own if _may_be_script(path, self._files[path])}
 
     @cached_property
-    def _package_files(self) -> list[bytes]:
-        """What Python has loaded, apart from scripts and the standard library."""
-        return [
-            path
-            for path in self._files
-            if _OF_PACKAGE.search(path) or (_COMPILED.search(path) and not _OF_PYTHON.search(path))
-        ]
-
-    @property
-    def has_packages(self) -> bool:
-        """Whether Python has loaded code that `names` does not search."""
-        return bool(self._package_files)
-
-    @cached_property
-    def _has_timing_packages(self) -> bool:
-        modules = (path for path in self._package_files if path.endswith(b".py"))
-        return any(map(_COMPILED.search, self._package_files)) or any(
-            _search(path, self._files[path], CodeHint.PYTHON_TIMES) for path in modules
+    def _has_packages(self) -> bool:
+        """Whether Python has loaded anything but scripts and the standard library."""
+        return any(
+            _OF_PACKAGE.search(path) or (_COMPILED.search(path) and not _OF_PYTHON.search(path)) for path in self._files
         )
 
     @cached_property
@@ -84,23 +71,26 @@ class RunCode:
             self._hints[hint] = bool(re.search(hint.value, self._inline)) or any(found)
         return self._hints[hint]
 
-    def names_folder(self, path: bytes) -> bool:
-        """Whether the command or any arguments have this absolute path as a word, other than to enter it."""
-        return bool(re.search(rb"(?<![\w./*-])(?<!\bcd )%s/?(?![\w./*-])" % re.escape(path), self._inline))
+    def has_unsearched_code(self, program: ProgramTraits) -> bool:
+        """Whether an interpreter has loaded or computed code that `names` does not cover."""
+        if (hint := program.dynamic_hint) is None:
+            return False
+        if program.script == b"-" or (program.is_python and self._has_packages):
+            return True
+        skipped = map(posixpath.basename, self._files.keys() - self._scripts.keys())
+        return (program.script is not None and posixpath.basename(program.script) in skipped) or self.names(hint)
 
     def list_session_names(self) -> frozenset[bytes]:
         """See `SettingsDigest`."""
         return find_session_names(self._inline).union(*map(_list_session_names, self._scripts, self._scripts.values()))
 
     def find_time_use(self, program: ProgramTraits) -> TimeUse:
-        """Whose times can have influenced a program."""
+        """What the searched code says about a program."""
         if (known := program.known_time_use) is not None:
             return known
         if (hint := program.time_hint) is not None:
-            if self.names(hint):
-                return TimeUse.ALL if self.names(CodeHint.WORKING_FOLDER) else TimeUse.MOST
-            return TimeUse.MOST if program.is_python and self._has_timing_packages else TimeUse.NONE
-        return TimeUse.MOST if self._may_examine(program.executable) else TimeUse.NONE
+            return TimeUse.EVIDENT if self.names(hint) else TimeUse.NONE
+        return TimeUse.POSSIBLE if self._may_examine(program.executable) else TimeUse.NONE
 
     def _may_examine(self, executable: bytes) -> bool:
         status = self._files.get(executable)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -10,7 +11,7 @@ from meshwit.programs.run_cache.cached_runs import SettingsDigest, digest_of
 from meshwit.workspace.paths import display_path
 
 _OF_SESSION: Final = re.compile(
-    rb"_|OLDPWD|SHLVL|HOSTNAME|(WAYLAND_)?DISPLAY|WINDOWID|XAUTHORITY|INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|"
+    rb"OLDPWD|HOSTNAME|(WAYLAND_)?DISPLAY|WINDOWID|XAUTHORITY|INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|"
     rb"MANAGERPID|SESSION_MANAGER|DESKTOP_STARTUP_ID|TERM_SESSION_ID|TMUX(_PANE)?|STY|GPG_(TTY|AGENT_INFO)|WSL_INTEROP|"
     rb"SSH_(AGENT_PID|AUTH_SOCK|CLIENT|CONNECTION|TTY)|WT_SESSION|XDG_(VTNR|SEAT|ACTIVATION_TOKEN)|"
     rb"(ALACRITTY|ATUIN|DBUS|GNOME_TERMINAL|KITTY|KONSOLE|MESHWIT|STARSHIP|VSCODE|WEZTERM|XDG_SESSION|ZELLIJ)_\w+"
@@ -20,6 +21,22 @@ _NAME: Final = re.compile(rb"[A-Z][A-Z0-9_]{2,}")
 _PREVIOUS_FOLDER: Final = re.compile(rb"\b(cd|pushd)\s+(-\S+\s+)*-(?![\w-])|~-")
 ALL_NAMES: Final = b"*"
 """Stands for every variable of a session, except meshwit's own, which differ in each job."""
+IGNORE_VARIABLE: Final = "MESHWIT_CACHE_IGNORE"
+
+
+class IgnoredInput(enum.StrEnum):
+    """What a user declares not to matter to programs whose code cannot be searched."""
+
+    TIMES = "times"
+    SESSION = "session"
+
+
+def parse_ignored(variables: Mapping[bytes, bytes]) -> set[IgnoredInput]:
+    """The words of `IGNORE_VARIABLE`. Raises ValueError."""
+    words = variables.get(IGNORE_VARIABLE.encode(), b"").decode(errors="replace").replace(",", " ").lower().split()
+    if unknown := set(words).difference(IgnoredInput):
+        raise ValueError(f"{IGNORE_VARIABLE} takes {' and '.join(IgnoredInput)}, not {min(unknown)!r}")
+    return set(map(IgnoredInput, words))
 
 
 def find_session_names(code: bytes) -> frozenset[bytes]:
@@ -42,7 +59,7 @@ class RunSettings:
             counted = dict(self._others) | {
                 b"the variable " + name: value
                 for name, value in self._variables.items()
-                if name in session_names
+                if name in (*session_names, IGNORE_VARIABLE.encode())
                 or not _OF_SESSION.fullmatch(name)
                 or (counts_all and not name.startswith(b"MESHWIT_"))
             }
@@ -56,4 +73,5 @@ class RunSettings:
         if now.digest == earlier.digest:
             return ""
         name = min((name for name, _ in now.tags.items() ^ earlier.tags.items()), default=b"a variable")
-        return f"{display_path(name)} has changed"
+        is_of_session = _OF_SESSION.fullmatch(name.split()[-1]) and b" MESHWIT_" not in name
+        return f"{display_path(name)} has changed" + (f" (see {IGNORE_VARIABLE})" if is_of_session else "")

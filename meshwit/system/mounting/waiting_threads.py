@@ -6,8 +6,10 @@ import errno
 import os
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final
+from mmap import PAGESIZE
+from typing import TYPE_CHECKING, Final, TypeVar
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -19,6 +21,52 @@ _PATH_BYTES_MAX: Final = 4096
 _FLAGS_AT: Final = {"x86_64": {2: 1, 257: 2}, "aarch64": {56: 2}, "riscv64": {56: 2}}
 """The position of the flags, by the numbers of `open` and `openat`."""
 _reader: Final = ThreadPoolExecutor(1, "meshwit-inspection")
+_PRESENT_OR_SWAPPED: Final = 3 << 62
+_T = TypeVar("_T")
+
+
+class ResidentMemory:
+    """The pages of a process that can be read without loading them from a file, which may be in the view."""
+
+    def __init__(self, memory: int, page_map: int) -> None:
+        self._memory, self._page_map = memory, page_map
+        self._pages: dict[int, bytes] = {}
+
+    def read(self, address: int, size: int) -> bytes:
+        """Exactly `size` bytes."""
+        first, start = divmod(address, PAGESIZE)
+        pages = map(self._read_page, range(first, (address + size - 1) // PAGESIZE + 1))
+        return b"".join(pages)[start : start + size]
+
+    def follow(self, address: int, *offsets: int) -> int:
+        """The 64-bit value at the end of a chain of pointers."""
+        for offset in offsets:
+            address = int.from_bytes(self.read(address + offset, 8), sys.byteorder)
+        return address
+
+    def _read_page(self, number: int) -> bytes:
+        if number not in self._pages:
+            state = int.from_bytes(os.pread(self._page_map, 8, 8 * number), sys.byteorder)
+            is_resident = state & _PRESENT_OR_SWAPPED
+            self._pages[number] = os.pread(self._memory, PAGESIZE, number * PAGESIZE) if is_resident else b""
+        if not self._pages[number]:
+            raise OSError(errno.EFAULT, "the page is not resident")
+        return self._pages[number]
+
+
+def inspect_memory(thread: int, inspect: Callable[[ResidentMemory], _T]) -> _T:
+    """Call a function with its memory. The wait is limited, since a page may be evicted just before it is read."""
+
+    def call() -> _T:
+        with open(f"/proc/{thread}/mem", "rb", 0) as memory, open(f"/proc/{thread}/pagemap", "rb", 0) as page_map:
+            return inspect(ResidentMemory(memory.fileno(), page_map.fileno()))
+
+    return _reader.submit(call).result(WAIT_S)
+
+
+def read_stack_pointer(thread: int) -> int:
+    """The address of the top of its stack."""
+    return _read_call(thread)[7]
 
 
 def read_executable(thread: int) -> bytes:
@@ -53,9 +101,9 @@ def _read_call(thread: int) -> list[int]:
     deadline = time.monotonic() + WAIT_S
     while (fields := _read(thread, "syscall").split()) == [b"running"] and time.monotonic() < deadline:
         time.sleep(1e-5)  # the request can arrive before its thread sleeps
-    if len(fields) < 7:
+    if len(fields) < 8:
         raise OSError(errno.EAGAIN, "the thread is not in a system call")
-    return [int(field, 0) for field in fields[:7]]
+    return [int(field, 0) for field in fields[:8]]
 
 
 def _read_memory(thread: int, name: str, offset: int, size: int) -> bytes:

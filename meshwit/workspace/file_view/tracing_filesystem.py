@@ -19,9 +19,11 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.system.mounting import waiting_threads
 from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS
 from meshwit.system.mounting.fuse import NodeAttributes, OpenedFile
+from meshwit.system.mounting.python_frames import PythonStack
 from meshwit.workspace.file_view.filesystem import ENTRY_S, ViewFilesystem
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
+from meshwit.workspace.file_view.python_requests import discards_times, is_module_search
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
 from meshwit.workspace.file_view.write_layer import refuse
 from meshwit.workspace.input_trace import FirstWrite, InputTrace, TracedListing, TracedPath, TracedProgram
@@ -43,6 +45,7 @@ class TracingFilesystem(ViewFilesystem):
         """Forget the earlier task. With an `obstacle`, no process is inspected."""
         self._trace, self._trace_bytes = InputTrace(obstacle=obstacle), 0
         self._programs: dict[TracedProgram, int] = {}
+        self._pythons: dict[int, dict[int, PythonStack]] = {}
         self._subjects: dict[ViewNode, TracedPath] = {}
         self._looked_up: dict[int, ViewNode] = {}
         self._layer.system_paths.clear()
@@ -77,7 +80,14 @@ class TracingFilesystem(ViewFilesystem):
         if program not in self._programs:
             self._programs[program] = len(self._programs)
             self._grow(_PATH_BYTES + len(program.arguments))
+            if program.is_python:
+                self._pythons[self._programs[program]] = {}
         return self._programs[program]
+
+    def _find_stack(self, program: int) -> PythonStack | None:
+        if self._trace.obstacle or program not in self._pythons:
+            return None
+        return self._pythons[program].setdefault(self.thread, PythonStack(self.thread))
 
     def _note_path(self, path: bytes, status: FileStatus | None) -> TracedPath:
         if (traced := self._trace.paths.get(path)) is None:
@@ -211,7 +221,9 @@ class TracingFilesystem(ViewFilesystem):
         found, program = self._nodes[node], self._identify_program()
         examiners = self._find_subject(found).examiners
         is_named = self._looked_up.pop(self.thread, None) is found or not stat.S_ISREG(found.mode)
-        examiners[program] = is_named or examiners.get(program, False)
+        stack = self._find_stack(program) if found.is_folder and program not in examiners else None
+        if not (stack and discards_times(stack)):
+            examiners[program] = is_named or examiners.get(program, False)
         return super().examine(node)
 
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
@@ -246,6 +258,8 @@ class TracingFilesystem(ViewFilesystem):
         if access == os.O_RDONLY and node.content:
             self._trace.read_outputs.add((self._identify_program(), node.name))
             self._grow(len(node.name))
+            if node.mode & 0o111:
+                self._trace.script_runners.add(self._identify_program())
         return super()._add_handle(node, flags)
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
@@ -255,12 +269,15 @@ class TracingFilesystem(ViewFilesystem):
 
     def _note_listing(self, folder: ViewNode, found: FolderNames) -> None:
         self._find_subject(folder).is_needed = True
+        program = self._identify_program()
+        stack = self._find_stack(program)
         listing = TracedListing(
             path=folder.origin,
-            program=self._identify_program(),
+            program=program,
             names=found.names,
             types=found.types,
             changed_ns=found.changed_ns,
+            is_module_search=bool(stack and is_module_search(stack)),
         )
         if listing not in self._trace.listings:
             self._trace.listings.add(listing)
