@@ -78,7 +78,7 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     Attributes:
         device_paths: the paths outside the view that programs have named, such as those in `/proc`.
         read_outputs: the names of files that programs have read after the run wrote them.
-        script_runners: the programs that have read such a file that was executable.
+        script_runners: the programs that have read such a file that was executable, as bash does without `#!`.
         has_moved_folders: it has moved or removed a folder, so one path may have meant several things.
         obstacle: why the trace is incomplete; it completes "it ...".
     """

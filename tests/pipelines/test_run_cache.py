@@ -260,6 +260,14 @@ numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
 
 
 @long
+@needs_tools
+def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
+    line = "each --here 'gcc {} -o program && ./program' ::: main.c"
+    done = shell(f"echo 'int main() {{}}' > main.c; {line} 2> /dev/null; rm program; touch main.c; {line}")
+    assert "1 on cache" in done.stderr, explain(shell, done.stderr)
+
+
+@long
 def test_a_command_that_was_cut_short_is_not_cached(shell):
     line = "meshwit exec --cache 'seq 2000000; true' < /dev/null"
     assert shell(f"{line} | head -1; {line} | tail -1").stdout == "1\n2000000\n"

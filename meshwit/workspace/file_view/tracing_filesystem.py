@@ -36,6 +36,8 @@ TRACE_BYTES_MAX: Final = 30 * 10**6
 """A trace must fit into the reply."""
 NOT_TRACED: Final = "was not traced"
 _PATH_BYTES: Final = 150
+_FMODE_EXEC: Final = 0x20
+"""The kernel opens the file in order to start it as a new program."""
 
 
 class TracingFilesystem(ViewFilesystem):
@@ -258,7 +260,7 @@ class TracingFilesystem(ViewFilesystem):
         if access == os.O_RDONLY and node.content:
             self._trace.read_outputs.add((self._identify_program(), node.name))
             self._grow(len(node.name))
-            if node.mode & 0o111:
+            if node.mode & 0o111 and not flags & _FMODE_EXEC:
                 self._trace.script_runners.add(self._identify_program())
         return super()._add_handle(node, flags)
 
