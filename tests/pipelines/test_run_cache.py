@@ -212,6 +212,8 @@ def test_times_count_when_no_script_names_them_or_their_folder(desk):
         "a=n; [ in -${a}t other ]; echo $?",
         "test in $(echo tn- | rev) other; echo $?",
         "sh steps.log",
+        ". ./steps.log",
+        "a=n; [ -e in -a in -${a}t other ]; echo $?",
         "zcat sh.gz > d/$$; chmod +x d/$$; d/$$; rm d/$$",
         f"""{PYTHON} -c 'import os; print(getattr(os, "st" + "at")("in")[8])'""",
         """perl -e '$_ = "(st" . "at q(in))[9]"; print eval'""",

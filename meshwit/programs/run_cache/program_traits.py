@@ -31,8 +31,8 @@ class CodeHint(enum.Enum):
     )
     SHELL_DYNAMIC = (
         rb"e(?<![\w.-]e)val\s[^\n]{0,200}[$`]|\b(trap|alias)\s+(\w+=)?\"?[$`]|@P\}|(declare|typeset|local)\s+-\w*n|"
-        rb"(\[(?<![^\s;&|(]\[)|test(?<![^\s;&|(]test))[ \t]"
-        rb"(?!(! )?\"\$\{?\w+\}?\" [\]&|]|[^\n;&|]{0,200}?(?<!\S)(-[a-zA-Z]{1,2}|[!=]?=)\s)[^\n;&|]{0,200}[$`]"
+        rb"(\[(?<![^\s;&|(]\[)|test(?<![^\s;&|(]test))[ \t](?=[^\n;&|$`]{0,200}+[$`])"
+        rb"([^\n;&|]{0,200}\s-[ao]\s|(?!(! )?\"\$\{?\w+\}?\" [\]&|]|[^\n;&|]{0,200}?(?<!\S)(-[a-zA-Z]{1,2}|[!=]?=)\s))"
     )
     """It computes code, the name of a variable, or the operator of a test."""
     SHELL_SOURCING = rb"\bsource\s|(^|[\s;&|('\"`])\.[ \t]|BASH_ENV"
@@ -42,7 +42,7 @@ class CodeHint(enum.Enum):
         rb"doctest|timeit|ctypes|cffi|tkinter|webbrowser|expandvars|logging\.config)\b"
     )
     PERL_DYNAMIC = (
-        rb"\beval(bytes)?\b(?!\s*\{)|[/}|!#][a-z]*ee[a-z]*\s*(;|\Z)|\b(do|require)\s*[$(\"']|"
+        rb"\beval(bytes)?\b(?!\s*\{)|[/}|!#][a-z]{0,9}ee[a-z]{0,9}\s*(;|\Z)|\b(do|require)\s*[$(\"']|"
         rb"CORE::|Loader|[$%&*]\{\s*[\"']"
     )
     PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"

@@ -46,9 +46,16 @@ class RunCode:
 
     @cached_property
     def _scripts(self) -> dict[bytes, FileStatus]:
-        """Any text may be code, since an interpreter can get it through a pipe."""
-        own = (path for path in self._files if not (_OF_PYTHON.search(path) or _DATA.fullmatch(path)))
-        return {path: self._files[path] for path in own if _may_be_script(path, self._files[path])}
+        """Any text may be code, except for the formats of data, as long as no shell sources a file."""
+        own = {path: status for path, status in self._files.items() if not _OF_PYTHON.search(path)}
+        code = {path: own[path] for path in own if not _DATA.fullmatch(path) and _may_be_script(path, own[path])}
+        if self._is_in(code, CodeHint.SHELL_SOURCING):
+            return {path: status for path, status in own.items() if _may_be_script(path, status)}
+        return code
+
+    def _is_in(self, scripts: Mapping[bytes, FileStatus], hint: CodeHint) -> bool:
+        found = (_search(path, status, hint) for path, status in scripts.items())
+        return bool(re.search(hint.value, self._inline)) or any(found)
 
     @cached_property
     def _has_packages(self) -> bool:
@@ -67,8 +74,7 @@ class RunCode:
     def names(self, hint: CodeHint) -> bool:
         """Whether any script does."""
         if hint not in self._hints:
-            found = (_search(path, status, hint) for path, status in self._scripts.items())
-            self._hints[hint] = bool(re.search(hint.value, self._inline)) or any(found)
+            self._hints[hint] = self._is_in(self._scripts, hint)
         return self._hints[hint]
 
     def has_unsearched_code(self, program: ProgramTraits) -> bool:

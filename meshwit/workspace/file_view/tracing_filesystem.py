@@ -257,10 +257,10 @@ class TracingFilesystem(ViewFilesystem):
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
         traced.is_read |= access != os.O_WRONLY and not flags & os.O_TRUNC
-        if access == os.O_RDONLY and node.content:
+        if access == os.O_RDONLY and node.content and not flags & _FMODE_EXEC:
             self._trace.read_outputs.add((self._identify_program(), node.name))
             self._grow(len(node.name))
-            if node.mode & 0o111 and not flags & _FMODE_EXEC:
+            if node.mode & 0o111:
                 self._trace.script_runners.add(self._identify_program())
         return super()._add_handle(node, flags)
 
