@@ -49,6 +49,7 @@ class TracedPath(msgspec.Struct, omit_defaults=True):
         lookups: the programs of the first ones, until it was written.
         examiners: the programs that saw its status, and whether each asked by name rather than for an open file.
         creation_mode: the permissions that the write gives, or would give, a new file.
+        readers: the programs that opened it for reading.
     """
 
     status: FileStatus | None = None
@@ -59,6 +60,7 @@ class TracedPath(msgspec.Struct, omit_defaults=True):
     write: FirstWrite = FirstWrite.NONE
     writer: int = 0
     creation_mode: int | None = None
+    readers: set[int] = set()
 
 
 class TracedListing(msgspec.Struct, frozen=True, array_like=True):

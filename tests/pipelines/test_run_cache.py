@@ -265,7 +265,8 @@ numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
 @needs_tools
 def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
     line = "each --here 'gcc {} -o program && ./program' ::: main.c"
-    done = shell(f"echo 'int main() {{}}' > main.c; {line} 2> /dev/null; rm program; touch main.c; {line}")
+    (shell.folder / "main.c").write_text("#include <stdint.h>\n#include <stdlib.h>\nint main() {} // eval $x")
+    done = shell(f"{line} 2> /dev/null; rm program; touch main.c; export WINDOWID=2; {line}")
     assert "1 on cache" in done.stderr, explain(shell, done.stderr)
 
 

@@ -49,6 +49,7 @@ class RunDependencies:
         self._code = RunCode(
             [request.command, stdin, *code, *arguments],
             {path: status for path, status in read.items() if not is_bytecode(path)},
+            {path: [self._programs[one] for one in self._paths[path].readers] for path in read},
         )
         self._find_time_use, self._has_unseen_code = cache(self._judge_time_use), cache(self._judge_code)
         self._ignored = parse_ignored(variables)
@@ -105,7 +106,7 @@ class RunDependencies:
                         replaced.add(path)
                     else:  # Python overlooks an edit that keeps the size and the second
                         self._timed.add(origin)
-                    self._paths[origin] = replace(source, is_read=True)
+                    self._paths[origin] = replace(source, is_read=True, readers=source.readers | compiled.readers)
                 else:  # the source is behind a link
                     self._timed.update(other for other in self._paths if other.endswith(b".py"))
         return replaced

@@ -163,6 +163,14 @@ class ProgramTraits:
             return CodeHint.SHELL_DYNAMIC if self.is_shell else CodeHint.PYTHON_DYNAMIC
         return CodeHint.PERL_DYNAMIC if self.is_perl else None
 
+    def is_relevant(self, hint: CodeHint) -> bool:
+        """Whether a hint counts in a text that it has read. Most programs may pass the text on as a command."""
+        if hint in (CodeHint.SHELL_DYNAMIC, CodeHint.PYTHON_DYNAMIC, CodeHint.PERL_DYNAMIC):
+            return hint is self.dynamic_hint
+        if hint is CodeHint.SHELL_SOURCING:
+            return self.is_shell
+        return hint is CodeHint.COMPILER_TIMES or not self.is_compiler
+
     @property
     def is_known_tool(self) -> bool:
         """Whether it reads no variable of a session that its arguments or scripts do not name."""

@@ -37,10 +37,13 @@ class RunCode:
     Args:
         inline: the command, stdin, the variables, and the arguments of all programs.
         files: those that the run has read.
+        readers: the programs that have opened each of them, if known.
     """
 
-    def __init__(self, inline: Iterable[bytes], files: Mapping[bytes, FileStatus]) -> None:
-        self._inline = b"\n".join(inline)
+    def __init__(
+        self, inline: Iterable[bytes], files: Mapping[bytes, FileStatus], readers: Mapping[bytes, list[ProgramTraits]]
+    ) -> None:
+        self._inline, self._readers = b"\n".join(inline), readers
         self._files = {path: status for path, status in files.items() if stat.S_ISREG(status.mode)}
         self._hints: dict[CodeHint, bool] = {}
 
@@ -53,8 +56,12 @@ class RunCode:
             return {path: status for path, status in own.items() if _may_be_script(path, status)}
         return code
 
+    def _is_relevant(self, path: bytes, hint: CodeHint) -> bool:
+        readers = self._readers[path]
+        return not readers or any(reader.is_relevant(hint) for reader in readers)
+
     def _is_in(self, scripts: Mapping[bytes, FileStatus], hint: CodeHint) -> bool:
-        found = (_search(path, status, hint) for path, status in scripts.items())
+        found = (_search(path, status, hint) for path, status in scripts.items() if self._is_relevant(path, hint))
         return bool(re.search(hint.value, self._inline)) or any(found)
 
     @cached_property

@@ -256,7 +256,10 @@ class TracingFilesystem(ViewFilesystem):
                     traced.creation_mode = waiting_threads.read_creation_mode(self.thread)
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
-        traced.is_read |= access != os.O_WRONLY and not flags & os.O_TRUNC
+        if access != os.O_WRONLY and not flags & os.O_TRUNC:
+            traced.is_read = True
+            if not flags & _FMODE_EXEC:
+                traced.readers.add(self._identify_program())
         if access == os.O_RDONLY and node.content and not flags & _FMODE_EXEC:
             self._trace.read_outputs.add((self._identify_program(), node.name))
             self._grow(len(node.name))
