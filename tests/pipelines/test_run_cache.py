@@ -265,8 +265,8 @@ numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
 @needs_tools
 def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
     line = "each --here 'gcc {} -o program && ./program' ::: main.c"
-    (shell.folder / "main.c").write_text("#include <stdint.h>\n#include <stdlib.h>\nint main() {} // eval $x")
-    done = shell(f"{line} 2> /dev/null; rm program; touch main.c; export WINDOWID=2; {line}")
+    shell("echo '#include <stdint.h>\nint main() {} // eval $x' > main.c")
+    done = shell(f"{line} 2> /dev/null; rm program; touch main.c; {line}")
     assert "1 on cache" in done.stderr, explain(shell, done.stderr)
 
 
