@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.file_view.user_hosts import desk_of
@@ -182,3 +184,23 @@ def test_making_a_folder_again_in_a_later_job_causes_no_repeat(both, folder):
     assert "repeated" not in both(f"{line}; {line}").stderr
     line = f"rm -rf {folder}; each '[ -d {folder} ] || echo first; mkdir -p {folder}; sleep 1; : {{}}' ::: 1 2 3 4"
     assert both(line).stdout == "first\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "command",
+    [
+        "echo b >> f; ln f g",
+        "ln f g; echo b > f",
+        "ln f g; echo b >> g",
+        "echo a > f; ln f g",
+        "echo b >> f; mv f h; ln h g",
+    ],
+)
+def test_a_hard_link_to_a_modified_file_causes_no_repeat(away, command):
+    show = "grep -H . *; stat -c '%n %h %a' *"
+    expected = away(f"echo a > f; {command}; {show}; rm *").stdout
+    done = away(f"echo a | tee f > old; each '{command}; rm {{}}' ::: old; {show}")
+    assert done.stdout == expected and "repeated" not in done.stderr
+    away(re.search(r"meshwit undo \w+", done.stderr)[0])
+    assert away.files() == {"f": b"a\n", "old": b"a\n"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import stat
 import sys
 import time
+from collections import Counter
 from collections.abc import Container
 from typing import TYPE_CHECKING, Final
 
@@ -30,11 +31,17 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
     record = layer.record
     changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
     first_names: dict[ViewNode, bytes] = {}
-    for path, node in sorted(layer.walk(), key=lambda found: found[0] != found[1].origin):
+    walked = sorted(layer.walk(), key=lambda found: found[0] != found[1].origin)
+    name_counts = Counter(node for _, node in walked)
+    for path, node in walked:
         if node in unfinished:
             continue
+        if node.origin and node.content and name_counts[node] > 1:
+            node.content.appended_from = None  # both names get the whole new version
         if (first := first_names.setdefault(node, path)) != path:
-            changes[path] = _describe_link(node, path, record.observed.shorten(node.origin or first))
+            is_written = first in changes and changes[first].content is not None
+            original = record.observed.shorten(first if is_written else node.origin or first)
+            changes[path] = _describe_link(node, path, original, is_callers=bool(node.origin) and not is_written)
         elif (change := _describe(layer, packer, path, node)) is not None:
             changes[path] = change
         elif node.origin == path:  # it was moved away and back
@@ -93,10 +100,10 @@ def _check_other_names(record: TaskRecord, path: bytes, status: FileStatus) -> N
             )
 
 
-def _describe_link(node: ViewNode, path: bytes, original: bytes) -> PathEntry:
-    if not stat.S_ISREG(node.mode) or (node.origin and node.content):
+def _describe_link(node: ViewNode, path: bytes, original: bytes, *, is_callers: bool) -> PathEntry:
+    if not stat.S_ISREG(node.mode) or (is_callers and node.content):
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the hard link {display_path(path)}")
-    return PathEntry(EntryKind.FILE, is_file=bool(node.origin), same_as=original)
+    return PathEntry(EntryKind.FILE, is_file=is_callers, same_as=original)
 
 
 def _describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
