@@ -213,12 +213,14 @@ def test_times_count_when_no_script_names_them_or_their_folder(desk):
         "test in $(echo tn- | rev) other; echo $?",
         "sh steps.log",
         ". ./steps.log",
+        ". ./large",
         "a=n; [ -e in -a in -${a}t other ]; echo $?",
         "zcat sh.gz > d/$$; chmod +x d/$$; d/$$; rm d/$$",
         f"""{PYTHON} -c 'import os; print(getattr(os, "st" + "at")("in")[8])'""",
         """perl -e '$_ = "(st" . "at q(in))[9]"; print eval'""",
     ]
-    setup = """echo '[ in -nt other ]; echo $?' | tee steps.log | gzip > sh.gz; (cd lib/python3/site-packages
+    setup = """echo '[ in -nt other ]; echo $?' | tee steps.log | gzip > sh.gz
+        seq -f '# %f' 200000 | cat - steps.log > large; (cd lib/python3/site-packages
         echo 'import os; print(os.path.getmtime(os.getcwd()))' > by_os.py
         echo 'import pathlib; print(pathlib.Path.cwd().stat().st_mtime)' > by_pathlib.py
         echo 'import os\ndef isdir(): print(os.stat(".")[8])\nisdir()' > by_lookalike.py)"""

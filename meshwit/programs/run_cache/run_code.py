@@ -90,8 +90,12 @@ class RunCode:
             return False
         if program.script == b"-" or (program.is_python and self._has_packages):
             return True
-        skipped = map(posixpath.basename, self._files.keys() - self._scripts.keys())
-        return (program.script is not None and posixpath.basename(program.script) in skipped) or self.names(hint)
+        skipped = self._files.keys() - self._scripts.keys()
+        if program.script and posixpath.basename(program.script) in map(posixpath.basename, skipped):
+            return True
+        opened = (path for path in skipped if program in self._readers[path])
+        has_text = (b"\0" not in read_version(path, self._files[path], _HEAD_BYTES) for path in opened)
+        return self.names(hint) or (program.is_shell and self.names(CodeHint.SHELL_SOURCING) and any(has_text))
 
     def list_session_names(self) -> frozenset[bytes]:
         """See `SettingsDigest`."""
