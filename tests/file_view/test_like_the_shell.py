@@ -21,6 +21,13 @@ CASES = {
     "special modes": ("mkdir -m 2775 s", ["mv s s2; mkdir s2/inner", "mkdir -m 1777 tmp"]),
     "a sparse file": (":", ["truncate -s 100M image", "du -k image"]),
     "an old date": ("echo a > log", ["echo x >> log; touch -d @1700000000 log"]),
+    "the time after an append": (
+        "echo a | tee f g > h; touch -d @1700000000 f g h",
+        [
+            "echo b >> g; mv g moved; cp -p moved copy",
+            "echo b >> f; [ f -nt h ]; echo $?; sleep 0.1; touch h; sleep 0.1; echo c >> f; [ f -nt h ]; echo $?",
+        ],
+    ),
     "hard links": ("echo a > f; ln f g", ["echo b >> f; cat g", "chmod 600 f; stat -c %a g"]),
     "a counter in a cache": (
         "mkdir ../.cache",

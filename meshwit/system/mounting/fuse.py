@@ -22,11 +22,11 @@ EXPIRES_MINOR: Final = 38
 _WRITE_BYTES_MAX: Final = 1 << 20
 _FOREVER_S: Final = 10**8
 _UNKNOWN_INODE: Final = 0xFFFFFFFF
-_ASYNC_READ, _ATOMIC_O_TRUNC, _BIG_WRITES, _WRITEBACK_CACHE = 1, 1 << 3, 1 << 5, 1 << 16
+_ASYNC_READ, _ATOMIC_O_TRUNC, _BIG_WRITES = 1, 1 << 3, 1 << 5
 _PARALLEL_DIROPS, _MAX_PAGES, _CACHE_SYMLINKS = 1 << 18, 1 << 22, 1 << 23
-_FEATURES: Final = (
-    _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _WRITEBACK_CACHE | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
-)
+_FEATURES: Final = _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
+"""The writeback cache would make small writes faster. But with it the kernel owns a file's time, and appends, which
+bypass the cache, would leave that unchanged."""
 _DIRECT_IO, _KEEP_CACHE = 1, 2
 _SET_MODE, _SET_SIZE, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 5, 1 << 8
 _INVALIDATE_INODE, _INVALIDATE_ENTRY = 2, 3

@@ -285,7 +285,7 @@ class ViewFilesystem:
         return node.find_rights(is_root=self._layer.rules.is_root)
 
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
-        """See `FuseFilesystem`. The kernel also sets the time of a file that it has written."""
+        """See `FuseFilesystem`."""
         found = self._nodes[node]
         if found.is_retired and (size, mode) != (None, None):
             raise refuse(errno.ESTALE)
