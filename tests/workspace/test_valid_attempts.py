@@ -220,7 +220,7 @@ def test_a_file_that_leaves_the_copy_has_its_content(tmp_path, action):
 
 @long
 def test_a_run_that_timed_out_is_not_repeated_in_place(shell):
-    done = shell("echo whole > a; each --timeout 1 'ln {} b; echo half > {}; sleep 9' ::: a", 1)
+    done = shell("echo whole > a; each --timeout 1 'mkfifo b; echo half > {}; sleep 9' ::: a", 1)
     assert shell.files() == {"a": b"whole\n"} and "timed out" in done.stderr
 
 
