@@ -6,9 +6,7 @@ import sys
 
 import pytest
 
-from tests.file_view.user_hosts import adopt
-from tests.mesh.devices import devices, open_mesh
-from tests.programs.hosts import Shell
+from tests.programs.hosts import Shell, own_devices
 
 SCRIPT = """Job:Main() { MapCollection:runs = Grid.ForEach(name in ["in"]) => Program.Run("cat {} > out", name); }"""
 PYTHON = """import meshwit
@@ -26,9 +24,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory):
-    with devices(2, tmp_path_factory.mktemp("mesh")) as (_, made):
-        open_mesh(made)
-        adopt(*made)
+    with own_devices(2, tmp_path_factory.mktemp("mesh")) as made:
         yield made[0]
 
 

@@ -256,16 +256,22 @@ class TracingFilesystem(ViewFilesystem):
                     traced.creation_mode = waiting_threads.read_creation_mode(self.thread)
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
-        if access != os.O_WRONLY and not flags & os.O_TRUNC:
-            traced.is_read = True
-            if not flags & _FMODE_EXEC:
-                traced.readers.add(self._identify_program())
-        if access == os.O_RDONLY and node.content and not flags & _FMODE_EXEC:
-            self._trace.read_outputs.add((self._identify_program(), node.name))
-            self._grow(len(node.name))
-            if node.mode & 0o111:
-                self._trace.script_runners.add(self._identify_program())
+        reads = access != os.O_WRONLY and not flags & os.O_TRUNC
+        reads_output = access == os.O_RDONLY and node.content
+        traced.is_read |= reads
+        if (reads or reads_output) and not flags & _FMODE_EXEC:
+            program = self._identify_program()
+            if reads:
+                traced.readers.add(program)
+            if reads_output:
+                self._note_output_read(program, node)
         return super()._add_handle(node, flags)
+
+    def _note_output_read(self, program: int, node: ViewNode) -> None:
+        self._trace.read_outputs.add((program, node.name))
+        self._grow(len(node.name))
+        if node.mode & 0o111:
+            self._trace.script_runners.add(program)
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""
