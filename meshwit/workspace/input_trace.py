@@ -8,10 +8,17 @@ from __future__ import annotations
 
 import enum
 import re
+from typing import Final
 
 import msgspec
 
 from meshwit.workspace.observations import FileStatus
+
+TRACE_FORMAT: Final = 3
+"""Change it whenever a trace or a condition of the run cache changes its meaning. Others are not used."""
+ANY_MODULE: Final = b"*"
+CODE_VARIABLES: Final = re.compile(rb"(LD_PRELOAD|LD_AUDIT|BASH_ENV|BASH_FUNC_[^=]*|BASHOPTS|SHELLOPTS|GLOBSORT|TZ)=")
+"""These change what a standard tool can do or see."""
 
 
 class FirstWrite(enum.IntEnum):
@@ -39,6 +46,11 @@ class TracedProgram(msgspec.Struct, frozen=True, array_like=True):
         """Whether the binary is named like CPython."""
         return bool(re.search(rb"/python[\d.]*t?\Z", self.executable))
 
+    @property
+    def is_shell(self) -> bool:
+        """Whether it is named like bash or dash."""
+        return self.executable.endswith((b"/bash", b"/dash"))
+
 
 class TracedPath(msgspec.Struct, omit_defaults=True):
     """The uses of what the caller had at one path.
@@ -50,6 +62,8 @@ class TracedPath(msgspec.Struct, omit_defaults=True):
         examiners: the programs that saw its status, and whether each asked by name rather than for an open file.
         creation_mode: the permissions that the write gives, or would give, a new file.
         readers: the programs that opened it for reading.
+        time_readers: those examiners whose own code may have seen its times.
+        is_compared: a shell has compared its status with that of another path.
     """
 
     status: FileStatus | None = None
@@ -61,6 +75,8 @@ class TracedPath(msgspec.Struct, omit_defaults=True):
     writer: int = 0
     creation_mode: int | None = None
     readers: set[int] = set()
+    time_readers: set[int] = set()
+    is_compared: bool = False
 
 
 class TracedListing(msgspec.Struct, frozen=True, array_like=True):
@@ -79,17 +95,28 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         device_paths: the paths outside the view that programs have named, such as those in `/proc`.
-        read_outputs: the names of files that programs have read after the run wrote them.
-        script_runners: the programs that have read such a file that was executable, as bash does without `#!`.
+        launcher: the program of meshwit that has started the command.
+        code_variables: the names of those `CODE_VARIABLES` with which any program was started.
+        started_files: the binaries and scripts that the kernel has executed.
+        umasks: those with which it has.
+        script_runners: the programs that have read an executable file of the run's making, as bash does without `#!`.
+        sought_modules: the last parts of the names that Python has tried to import.
+        uses_bytecode: something other than an import has used Python's cache folders.
         has_moved_folders: it has moved or removed a folder, so one path may have meant several things.
         obstacle: why the trace is incomplete; it completes "it ...".
     """
 
+    format: int = 0
     programs: list[TracedProgram] = []
     paths: dict[bytes, TracedPath] = {}
     listings: set[TracedListing] = set()
     device_paths: set[tuple[int, bytes]] = set()
-    read_outputs: set[tuple[int, bytes]] = set()
+    launcher: int | None = None
+    code_variables: set[bytes] = set()
+    started_files: set[bytes] = set()
+    umasks: set[int] = set()
     script_runners: set[int] = set()
+    sought_modules: set[bytes] = set()
+    uses_bytecode: bool = False
     has_moved_folders: bool = False
     obstacle: str = ""

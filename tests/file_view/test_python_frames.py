@@ -25,7 +25,7 @@ def work():
 
 def read_frames(*command):
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        return PythonStack(int(process.stdout.readline())).read_top(2)
+        return PythonStack(int(process.stdout.readline())).read_top(lambda frame: frame.function == b"work")
 
 
 @pytest.mark.parametrize("start", ["work()", "threading.Thread(target=work).start()"])

@@ -73,6 +73,7 @@ class CaseBatch:
         start, folder = f"export COLOUR={colour}; unset PYTHONDONTWRITEBYTECODE", self.shell.folder
         loop = r"""while read -r line; do bash -c "$line" < /dev/null; printf '%d\0' $?; done < ../commands"""
         expected = self.shell(f"{start}; rm -rf loop; cp -a work loop; cd loop; {loop}").stdout.split("\0")[:-1]
+        self.outputs = expected
         done = self.shell(f"{start}; cd work; each --cache --json -k {options} < ../commands", code=None)
         runs, self.messages = list(map(json.loads, done.stdout.splitlines())), done.stderr
         assert len(runs) == len(expected), done.stderr

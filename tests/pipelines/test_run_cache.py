@@ -36,7 +36,8 @@ IGNORE_TIMES = [
     "[ -e flag ] && echo flag; [ -x in ] && echo runs; [ -s other ] && echo full; readlink link",
     "PATH=early:bin:$PATH tool in > out",
     "gzip -nc in > out",
-    "perl -ne 'print uc' in > out",
+    f"""{PYTHON} -c 'import csv, pathlib, words; exec("print(*csv.reader(pathlib.Path(\\"in\\").open()))")'""",
+    "for name in in other; do eval '[ -s $name ]' && cat $name; done",
     "echo 'int x;' | gcc -xc -c -o out -",
     f"{PYTHON} main.py",
     f"{NATIVE} > out",
@@ -57,6 +58,7 @@ OTHERS = [
     "cp -n in out; true",
     "echo 'other: in; @echo outdated' | make -f -",
     "~/built/age < in",
+    "perl -ne 'print uc' in > out",
     "perl -e 'print((stat q(in))[9])'",
     f"""{PYTHON} -c 'import os; print(os.fstat(os.open("in", 0))[8])'""",
     f"""{PYTHON} -c 'import os; print(sorted(os.listdir()), open("words.py").read())'""",
@@ -231,6 +233,61 @@ def test_times_count_when_no_script_names_them_or_their_folder(desk):
     assert all(batch.run("--here")[:3]), explain(batch.shell, batch.messages)
 
 
+def check_edit_shows(desk, name, commands, setup, edit):
+    """Each command is restored until the edit, which changes what it prints in a shell."""
+    batch = CaseBatch(desk, name, commands)
+    batch.edit([setup] * len(commands))
+    batch.run("--here")
+    assert all(batch.run("--here")), explain(batch.shell, batch.messages)
+    before = batch.outputs
+    batch.edit([edit] * len(commands))
+    batch.run("--here")
+    assert not [command for command, old, new in zip(commands, before, batch.outputs, strict=True) if old == new]
+
+
+@long
+@needs_tools
+def test_times_count_however_the_code_is_spelled(desk):
+    tests = [
+        "t=test; o=n; $t in -${o}t other",
+        'e""val "[ other -o""t link ]"',
+        'set -- [ in -n\\t d ]; "$@"',
+        "[ in -nt /dev/stdin ] < other",
+        "[ in -nt /dev/null ]",
+        "[ other -ef twin ]",
+    ]
+    python = [
+        'import sys; print(sys.modules["posix"].__getattribute__("fst" "at")(0)[8])',
+        'import os, words; file = open("in"); print(os.fstat(file.fileno())[8])',
+        'import words; print(words.__loader__.path_stats("in"))',
+    ]
+    commands = [
+        *(f"{shell} -c '{test}; echo $?'" for shell in ("bash", "sh") for test in tests),
+        "[[ in -nt other ]]; echo $?",
+        *(f"{PYTHON} -c '{code}' < in" for code in python),
+        """perl -e '$_ = "x"; s,x,"(st" . "at q(in))[9]",ee and print'""",
+        "gcc -E -P -xc in",
+        "gcc -E -P once.c",
+        "gcc -E -P depends.c 2>&1",
+    ]
+    setup = """printf '#pragma once\\n#define J(a, b) a##b\\nJ(__TIME, STAMP__)' > in; ln other twin
+        printf '#pragma once\\nword' | tee a.h > b.h; printf '#include "%s.h"\\n' a b > once.c
+        echo '#pragma GCC /**/ dependency "a.h"' > depends.c; touch -d @1600000000 in *.[ch]"""
+    check_edit_shows(desk, "spelled", commands, setup, "touch -d @4000000000 in a.h; rm twin; cp -p other twin")
+
+
+@long
+@needs_tools
+def test_listed_names_count_however_the_code_is_spelled(desk):
+    commands = [
+        "sour''ce ./all; echo oth*",
+        "{sour,}ce; echo oth*",
+        f"""{PYTHON} -c 'import os; print(sorted(os.__getattribute__("list" "dir")()))'""",
+        f"{PYTHON} -c 'import extra' 2> /dev/null; echo $?",
+    ]
+    check_edit_shows(desk, "listed", commands, "echo 'echo e*' | tee all > ce", "mkdir extra")
+
+
 @long
 @needs_tools
 def test_an_unknown_program_depends_on_times_and_the_session_unless_they_are_ignored(shell):
@@ -273,6 +330,13 @@ def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
 
 
 @long
+def test_bytecode_that_a_run_makes_on_purpose_is_restored(shell):
+    (shell.folder / "main.py").write_text('__import__("py_" "compile").compile("words.py")')
+    done = shell("touch words.py; for n in 1 2; do each --here python ::: main.py; rm -r __pycache__ || exit; done")
+    assert "1 on cache" in done.stderr
+
+
+@long
 def test_a_command_that_was_cut_short_is_not_cached(shell):
     line = "meshwit exec --cache 'seq 2000000; true' < /dev/null"
     assert shell(f"{line} | head -1; {line} | tail -1").stdout == "1\n2000000\n"
@@ -312,9 +376,9 @@ def list_stored(desk, store):
 @long
 def test_variables_and_stdin_count_but_are_not_stored(shell, desk):
     def run(variables, stdin="x"):
-        return shell(f"export {variables}; echo {stdin} | each --pipe '{MARK}; cat; . ./script'")
+        return shell(f"export {variables}; echo {stdin} | each --pipe '{MARK}; cat; xargs printenv < names; true'")
 
-    shell("echo 'echo $TMUX_PANE' > script")
+    shell("echo TMUX_PANE > names")
     first = run("TOKEN=swordfish WINDOWID=1").stdout
     assert run("TOKEN=swordfish WINDOWID=2").stdout == first
     assert first not in (run("TOKEN=swordfish", "y").stdout, run("TOKEN=swordfish TMUX_PANE=1").stdout)
@@ -337,17 +401,22 @@ def test_session_variables_count_when_they_are_read_without_a_name(shell):
         "perl -le 'print $ENV{$_} for grep /^KIT/, keys %ENV'",
         f"""{PYTHON} -c 'import os; print(os.environ["KIT" + "TY_PID"])'""",
         "cd -",
+        "s=se; ${s}t | grep ^KIT",
+        "e''val 'echo $KIT''TY_PID'",
+        "printenv KIT'TY'_PID",
+        "env | grep ^MESHWIT_COL",
+        "./static",
         "./program | grep ^KIT",
         "a=KIT; declare -n b=${a}TY_PID; echo $b",
         f"""{PYTHON} -c 'from os import getenv as get; print(get("KIT" + "TY_PID"))'""",
     ]
-    shell("cp $(command -v env) program")
-    for number, script in enumerate(scripts):
-        (shell.folder / f"{number}.sh").write_text(script)
+    source = '#include <stdio.h>\n#include <stdlib.h>\nint main() { puts(getenv("KITTY_PID")); }'
+    shell(f"cp $(command -v env) program; echo '{source}' | gcc -xc -static -o static -")
+    (shell.folder / "lines").write_text("".join(f"{script}\n" for script in scripts))
     for value in ("/usr", "/etc", "/usr"):
-        session = f"export KITTY_PID={value} OLDPWD={value}"
-        done = shell(f"{session}; each --here -k bash ::: *.sh")
-        assert done.stdout == shell(f"{session}; for script in *.sh; do bash $script; done").stdout
+        session = f"export KITTY_PID={value} OLDPWD={value} MESHWIT_COLOUR={value}"
+        done = shell(f"{session}; each --here -k < lines")
+        assert done.stdout == shell(f'{session}; while read -r line; do bash -c "$line"; done < lines').stdout
     assert "missed" not in done.stderr
 
 

@@ -25,12 +25,14 @@ def test_only_own_devices_share_results(tmp_path):
             }
         open_mesh(made)
         first, second = (Shell(tmp_path / "work", device, "meshwit each --cache --requires home") for device in made)
-        command = "od -An -N8 -tx8 /dev/urandom; seq $(cat {}) > out"
+        command = "od -An -N8 -tx8 /dev/urandom; xargs seq < {} > out"
         line = f"rm -f *; echo %d > in; each '{command}' ::: in && seq $(cat in) | cmp - out"
         assert first(line % 1).stdout != second(line % 1).stdout
         adopt(*made)
         assert first(line % 200_000).stdout == second(line % 200_000).stdout
         assert "1 run missed the cache" in second(line % 200_001).stderr
+        scripted = "export MESHWIT_CACHE_IGNORE=session; " + line.replace("xargs seq < {}", "seq $(cat {})") % 5
+        assert first(scripted).stdout == second(scripted).stdout
 
 
 @pytest.mark.parametrize(("scope", "is_own"), [("0" * 32, False), ("..", True)])

@@ -11,10 +11,10 @@ import msgspec
 
 from meshwit.programs.messages import RunReply
 from meshwit.workspace.entries import StoredContent
+from meshwit.workspace.input_trace import TRACE_FORMAT
 from meshwit.workspace.observations import FileStatus, ListingUse
 
-MAGIC: Final = b"MWR2"
-"""Change it whenever a trace or a condition changes its meaning. Other entries are misses."""
+MAGIC: Final = b"MWR%d" % TRACE_FORMAT
 _DIGEST_BYTES: Final = 32
 
 
@@ -73,7 +73,7 @@ class SettingsDigest(msgspec.Struct, frozen=True):
     Attributes:
         digest: of all together, so that no value can be guessed by itself.
         tags: one byte for each, which is enough to name the cause of most misses.
-        session_names: the variables of a session that count, because the run's code names them.
+        session_names: the variables of a session that count; see `ALL_NAMES`.
     """
 
     digest: bytes
@@ -88,6 +88,7 @@ class CachedRun(msgspec.Struct, frozen=True):
     settings: SettingsDigest
     paths: dict[bytes, PathCondition]
     listings: list[ListingCondition]
+    sought_modules: frozenset[bytes]
     reply: RunReply
 
     @property

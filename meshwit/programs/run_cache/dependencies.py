@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
-import re
 import stat
 from collections.abc import Iterator, Mapping
-from functools import cache
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,10 +13,8 @@ from msgspec.structs import replace
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.run_cache.cached_runs import ListingCondition, OutputUse, PathCondition
 from meshwit.programs.run_cache.file_contents import check_closed, hash_version
-from meshwit.programs.run_cache.listed_names import digest_names, list_patterns, select_modules
-from meshwit.programs.run_cache.program_traits import CodeHint, ProgramTraits, TimeUse
-from meshwit.programs.run_cache.run_code import RunCode
-from meshwit.programs.run_cache.run_settings import ALL_NAMES, IgnoredInput, parse_ignored
+from meshwit.programs.run_cache.listed_names import digest_names, select_modules
+from meshwit.programs.run_cache.run_programs import RunPrograms
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
@@ -26,34 +23,22 @@ from meshwit.workspace.paths import display_path, is_bytecode
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
 """A file that would take longer to hash than a second and than the run is identified by its status instead."""
-_DESCRIPTOR: Final = re.compile(rb"/dev/stdin|/(dev|proc/self)/fd/\d+")
-_CHANGES_SHELL: Final = (b"BASH_ENV", b"BASH_FUNC_", b"BASHOPTS")
 
 
 class RunDependencies:
     """Of a traced run whose changes have not been applied yet. Raises as `read_version`."""
 
-    def __init__(self, request: RunRequest, reply: RunReply, variables: Mapping[bytes, bytes], stdin: bytes) -> None:
+    def __init__(self, request: RunRequest, reply: RunReply, variables: Mapping[bytes, bytes]) -> None:
         assert reply.inputs is not None and reply.observations is not None
         self._request, self._seconds, self._trace, observed = request, reply.seconds, reply.inputs, reply.observations
         self._observed, self._paths = observed, dict(self._trace.paths)
-        self._programs = [ProgramTraits(program, observed.folder) for program in self._trace.programs]
+        self._uses = RunPrograms(self._trace, observed.folder, variables)
+        self._programs = self._uses.traits
         self._changes = {observed.lengthen(path): change for path, change in reply.changes.items()}
-        self._has_plain_shell = not any(name.startswith(_CHANGES_SHELL) for name in variables)
+        self.sought_modules = frozenset(self._trace.sought_modules)
         self._timed: set[bytes] = set()
         self._add_moved_files()
-        replaced = self._add_compiled_sources()
-        read = {path: seen.status for path, seen in self._paths.items() if seen.status and seen.is_read}
-        arguments = (b" ".join(program.arguments) for program in self._programs)
-        code = (value for value in variables.values() if b" " in value or b"(" in value or value.startswith(b"-"))
-        self._code = RunCode(
-            [request.command, stdin, *code, *arguments],
-            {path: status for path, status in read.items() if not is_bytecode(path)},
-            {path: [self._programs[one] for one in self._paths[path].readers] for path in read},
-        )
-        self._find_time_use, self._has_unseen_code = cache(self._judge_time_use), cache(self._judge_code)
-        self._ignored = parse_ignored(variables)
-        self._drop_bytecode(replaced)
+        self._drop_bytecode(self._add_compiled_sources())
 
     @property
     def changes(self) -> Entries:
@@ -72,15 +57,7 @@ class RunDependencies:
 
     def list_session_names(self) -> frozenset[bytes]:
         """See `SettingsDigest`."""
-        names = self._code.list_session_names()
-        reads_all = (
-            any(program.prints_variables for program in self._programs)
-            or any(path.endswith(b"/environ") for _, path in self._trace.device_paths)
-            or self._code.names(CodeHint.ANY_VARIABLE)
-        )
-        if IgnoredInput.SESSION not in self._ignored:
-            reads_all |= any(map(self._may_read_any_variable, range(len(self._programs))))
-        return frozenset([ALL_NAMES, *names]) if reads_all else names
+        return self._uses.list_session_names()
 
     # --- what the trace implies ------------------------------------------------------------------------------------
 
@@ -101,50 +78,27 @@ class RunDependencies:
             if compiled.is_read and compiled.status and is_bytecode(path):
                 folder, name = posixpath.split(path)
                 origin = posixpath.join(posixpath.dirname(folder), name.partition(b".")[0] + b".py")
+                if (link := self._paths.get(origin)) and link.status and link.status.target:
+                    origin = os.path.realpath(origin)
                 if (source := self._paths.get(origin)) and source.status and stat.S_ISREG(source.status.mode):
                     if source.is_read or source.status.changed_ns < compiled.status.changed_ns:
                         replaced.add(path)
                     else:  # Python overlooks an edit that keeps the size and the second
                         self._timed.add(origin)
-                    self._paths[origin] = replace(source, is_read=True, readers=source.readers | compiled.readers)
-                else:  # the source is behind a link
+                    self._paths[origin] = replace(source, is_read=True)
+                else:  # the cache folder is behind a link
                     self._timed.update(other for other in self._paths if other.endswith(b".py"))
         return replaced
 
     def _drop_bytecode(self, replaced: set[bytes]) -> None:
         """Bytecode is neither input nor output, as long as only imports use it."""
         bytecode = {path: seen for path, seen in self._paths.items() if is_bytecode(path)}
-        users = {program for seen in bytecode.values() for program in (*seen.lookups, *seen.examiners)}
-        is_listed = any(is_bytecode(listing.path) for listing in self._trace.listings)
-        is_imported = bytecode and not is_listed and all(self._programs[one].is_python for one in users)
-        if not is_imported or self._code.names(CodeHint.PYTHON_BYTECODE):
+        if self._trace.uses_bytecode or any(is_bytecode(listing.path) for listing in self._trace.listings):
             return
         for path, seen in bytecode.items():
             self._changes.pop(path, None)
             if path in replaced or not (seen.is_read and seen.status):
                 del self._paths[path]
-
-    def _judge_code(self, number: int) -> bool:
-        """Whether an interpreter may have run code that was not searched, such as code that the run has produced."""
-        program = self._programs[number]
-        if program.dynamic_hint is None:
-            return False
-        if self._code.has_unsearched_code(program) or number in self._trace.script_runners:
-            return True
-        piped = (use for use in self._trace.device_paths if _DESCRIPTOR.fullmatch(use[1]))
-        names = {posixpath.basename(path) for one, path in (*self._trace.read_outputs, *piped) if one == number}
-        if names and program.is_shell and self._code.names(CodeHint.SHELL_SOURCING):
-            return True
-        script = posixpath.basename(program.script or b"")
-        return any(name == script or name.endswith((b".py", b".pl", b".pm")) for name in names)
-
-    def _judge_time_use(self, number: int) -> TimeUse:
-        use = self._code.find_time_use(self._programs[number])
-        return use or (TimeUse.POSSIBLE if self._has_unseen_code(number) else TimeUse.NONE)
-
-    def _may_read_any_variable(self, number: int) -> bool:
-        program = self._programs[number]
-        return self._has_unseen_code(number) if program.dynamic_hint else not program.is_known_tool
 
     # --- paths -----------------------------------------------------------------------------------------------------
 
@@ -162,7 +116,7 @@ class RunDependencies:
         return conditions
 
     def _describe(self, path: bytes, seen: TracedPath) -> PathCondition:
-        status, has_times = seen.status, self._has_times(path, seen)
+        status, has_times = seen.status, path in self._timed or self._uses.uses_times(path, seen)
         is_input = has_times or seen.is_read or seen.is_needed or self._trace.has_moved_folders
         if not is_input and (output := self._describe_folder(path, seen) or self._describe_output(path, seen)):
             return output
@@ -176,13 +130,6 @@ class RunDependencies:
         has_size = is_read or bool(seen.examiners)
         return PathCondition(status, has_size=has_size, has_times=has_times, is_read=is_read, digest=digest)
 
-    def _has_times(self, path: bytes, seen: TracedPath) -> bool:
-        is_file = seen.status is not None and stat.S_ISREG(seen.status.mode)
-        unseen = seen.lookups if is_file and not (seen.write or seen.is_read) else ()  # statx can skip its request
-        use = max(map(self._find_time_use, {*unseen, *seen.examiners}), default=TimeUse.NONE)
-        is_possible = use is TimeUse.POSSIBLE and not (IgnoredInput.TIMES in self._ignored or _is_clock(seen.status))
-        return use is TimeUse.EVIDENT or is_possible or path in self._timed
-
     def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
         if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
             return None
@@ -190,9 +137,7 @@ class RunDependencies:
         if seen.status is None:
             is_usual = change is not None and change.kind is EntryKind.FOLDER and seen.creation_mode == mode
         else:
-            is_usual = (
-                change is None and seen.status.mode == stat.S_IFDIR | mode and not self._code.names(CodeHint.UMASK)
-            )
+            is_usual = change is None and seen.status.mode == stat.S_IFDIR | mode and len(self._trace.umasks) == 1
         condition = PathCondition(seen.status, output=OutputUse.ENSURE_FOLDER, may_be_absent=True, modes=(mode,))
         return condition if is_usual else None
 
@@ -238,27 +183,14 @@ class RunDependencies:
     def list_listings(self) -> Iterator[ListingCondition]:
         """The conditions. If a folder changed during the run, they contradict each other."""
         for listing in self._trace.listings:
-            found, program = FolderNames(listing.names, listing.types, 0), self._programs[listing.program]
+            found = FolderNames(listing.names, listing.types, 0)
             use = observed.use if (observed := self._observed.listings.get(listing.path)) else ListingUse.SEARCH
             condition = ListingCondition(listing.path, use, listing.changed_ns)
-            if listing.is_module_search or (use is not ListingUse.WHOLE and self._lists_only_modules(listing.program)):
+            if listing.is_module_search:
                 yield replace(condition, modules=select_modules(found))
-                continue
-            is_command = (
-                program.is_shell and self._has_plain_shell and program.arguments == [b"-c", self._request.command]
-            )
-            patterns = list_patterns(self._request.command) if is_command and not self._code.has_bare_script else ()
-            yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
-
-    def _lists_only_modules(self, number: int) -> bool:
-        is_searched = self._programs[number].is_python and not self._has_unseen_code(number)
-        return is_searched and not self._code.names(CodeHint.PYTHON_LISTING)
-
-
-def _is_clock(status: FileStatus | None) -> bool:
-    """The time of a shared folder such as `/tmp` is that of the last temporary file of any program."""
-    shared = stat.S_IFDIR | stat.S_ISVTX | stat.S_IWOTH
-    return status is not None and status.mode & shared == shared
+            else:
+                patterns = self._uses.list_patterns(listing.program)
+                yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
 
 
 def _is_folder(status: FileStatus | None) -> bool:

@@ -10,18 +10,18 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.files.blob_store import file_hash
-from meshwit.programs.messages import RunReply, RunRequest, pack, unpack
+from meshwit.programs.messages import HOME_VARIABLE, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_cache import run_store
 from meshwit.programs.run_cache.cached_runs import CachedRun, decode_run, digest_of, encode_run
 from meshwit.programs.run_cache.dependencies import RunDependencies
 from meshwit.programs.run_cache.matching import EntryMatch
-from meshwit.programs.run_cache.run_code import SEARCHED_BYTES_MAX
 from meshwit.programs.run_cache.run_settings import RunSettings
 from meshwit.programs.run_cache.sharing import OwnDevices, SharedEntries
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
 from meshwit.system import SYSTEM
-from meshwit.workspace.entries import StoredContent, open_content
+from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.queries import ViewFaultError
+from meshwit.workspace.input_trace import TRACE_FORMAT
 
 DEVICE_NAME: Final = "cache"
 """The `RunReply.device` of a restored run."""
@@ -34,6 +34,7 @@ class JobCache:
     def __init__(self, folder: CallerFolder, variables: Mapping[str, str], devices: OwnDevices | None = None) -> None:
         self._folder, self._path = folder, os.path.realpath(os.fsencode(folder.folder))
         self._variables = {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
+        self._variables.pop(HOME_VARIABLE.encode(), None)  # it differs in each job, and no run gets it
         self._scope = digest_of(self._path)[:_NAME_BYTES].hex()
         self._shared = SharedEntries(devices, self._scope, folder.store) if devices else None
         self._settings: dict[bytes, RunSettings] = {}
@@ -126,13 +127,13 @@ class JobCache:
         if obstacle := _find_obstacle(request, reply):
             return obstacle
         try:
-            with open_content(request.stdin, self._folder.store) as stdin:
-                found = RunDependencies(request, reply, self._variables, stdin.read(SEARCHED_BYTES_MAX))
+            found = RunDependencies(request, reply, self._variables)
             return found.find_obstacle() or CachedRun(
                 key=self._make_key(request),
                 settings=self._find_settings(request).summarize(found.list_session_names()),
                 paths=found.list_paths(),
                 listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
+                sought_modules=found.sought_modules,
                 reply=RunReply(
                     seconds=reply.seconds,
                     stdout=reply.stdout,
@@ -166,4 +167,7 @@ def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
         return "has local paths, whose use is not seen"
     if reply.inputs is None or reply.observations is None or reply.observations.fault:
         return f"was not traced on {reply.device}"
-    return reply.inputs.obstacle
+    is_current = reply.inputs.format == TRACE_FORMAT
+    return reply.inputs.obstacle or (
+        "" if is_current else f"ran on {reply.device}, which has another version of meshwit"
+    )

@@ -13,8 +13,6 @@ from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.paths import is_bytecode
 
 _MODULE: Final = re.compile(rb".*\.(py|pyc|so|pth|dist-info|egg|egg-info|egg-link)", re.S)
-_HIDES_PATTERNS: Final = re.compile(rb"[$`\\]|\b(eval|source|shopt|alias|trap|compgen)\b|(^|[\s;&|(])\.\s|[@+!?*]\(")
-_PLAIN_PATTERN: Final = re.compile(rb"[\w./*-]+")
 
 
 def digest_names(found: FolderNames, patterns: Sequence[bytes]) -> bytes:
@@ -37,11 +35,3 @@ def select_modules(found: FolderNames) -> frozenset[bytes]:
         for name, kind in zip(found.split(), found.types, strict=True)
         if is_module_file(name) or not (kind << 12 == stat.S_IFREG or b"." in name or is_bytecode(name))
     )
-
-
-def list_patterns(command: bytes) -> tuple[bytes, ...]:
-    """All patterns by which a shell selects names for a command; none if they cannot be known."""
-    words = [word for word in re.split(rb"[\s;&|<>()]+", command) if re.search(rb"[*?\[]", word) and word.strip(b"[")]
-    if _HIDES_PATTERNS.search(command) or not all(map(_PLAIN_PATTERN.fullmatch, words)):
-        return ()
-    return tuple(sorted({part for word in words for part in word.split(b"/") if b"*" in part}))

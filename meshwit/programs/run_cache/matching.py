@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import stat
 import time
 from typing import Final
@@ -17,6 +16,7 @@ from meshwit.programs.run_cache.run_settings import IGNORE_VARIABLE
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
 from meshwit.workspace.entries import EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import ViewFaultError, join_path
+from meshwit.workspace.input_trace import ANY_MODULE
 from meshwit.workspace.observations import (
     IS_OWN,
     MAY_WRITE,
@@ -69,7 +69,7 @@ class EntryMatch:
             is_equal = digest_names(found, listing.patterns) == listing.digest
             return "" if is_equal else f"the names in {self._show(path)} have changed"
         for name in sorted(select_modules(found) ^ listing.modules):
-            if is_module_file(name) or _has_modules(join_path(path, name)):
+            if is_module_file(name) or self.run.sought_modules & {name, ANY_MODULE}:
                 return f"{self._show(join_path(path, name))} {'is gone' if name in listing.modules else 'is new'}"
         return ""
 
@@ -121,7 +121,3 @@ def _compare_output(condition: PathCondition, now: FileStatus | None) -> str:
         return "has been replaced or linked"
     has_mode = not condition.modes or stat.S_IMODE(now.mode) in condition.modes
     return "" if has_mode and now.rights & IS_OWN and now.rights & MAY_WRITE else "has other permissions"
-
-
-def _has_modules(folder: bytes) -> bool:
-    return any(is_module_file(name) for _, _, names in os.walk(folder) for name in names)

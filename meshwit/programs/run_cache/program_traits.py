@@ -1,9 +1,4 @@
-"""What a program does with the things that it learns. Core.
-
-No system call shows whether a program uses the times of a file that it examines, or which variables it reads. So they
-count unless the program cannot have used them: it is a known tool, or an interpreter whose code neither names them nor
-computes names or further code. A mistake in the other direction costs only a miss.
-"""
+"""What standard tools, known by their names and options, do with the things that they learn. Core."""
 
 from __future__ import annotations
 
@@ -16,65 +11,17 @@ from typing import Final
 from meshwit.workspace.input_trace import TracedProgram
 
 
-class CodeHint(enum.Enum):
-    """Something that source code or a binary may name. The values are patterns."""
-
-    SHELL_TIMES = rb"-(?<![\w-]-)(nt|ot|ef)\b|-N\b(?<=[\[t!&|(ao]\s-N)|GLOBSORT"
-    PYTHON_TIMES = (
-        rb"(st_|get)[mca]time|copystat|\b[lf]?stat\b(?!\([^()]*\)\.st_size)|same(open)?file|tarfile|zip(file|app)|copy(2|tree)|"
-        rb"make_archive|filecmp|py_compile|compileall|mailbox|pstats|(Rotating|Watched)FileHandler|"
-        rb"file:/|distutils|http\.server"
-    )
-    PYTHON_LISTING = (
-        rb"(list|scan|iter)dir|\b[ir]?glob\b|[.f]walk\b|walk\(|walk as|(copy|rm)tree|rmdir|make_archive|tarfile|"
-        rb"zip(file|app)|filecmp|compileall|unittest|pkgutil|mailbox|ctypes|cffi|distutils|http\.server"
-    )
-    SHELL_DYNAMIC = (
-        rb"e(?<![\w.-]e)val\s[^\n]{0,200}[$`]|\b(trap|alias)\s+(\w+=)?\"?[$`]|@P\}|(declare|typeset|local)\s+-\w*n|"
-        rb"(\[(?<![^\s;&|(]\[)|test(?<![^\s;&|(]test))[ \t](?=[^\n;&|$`]{0,200}+[$`])"
-        rb"([^\n;&|]{0,200}\s-[ao]\s|(?!(! )?\"\$\{?\w+\}?\" [\]&|]|[^\n;&|]{0,200}?(?<!\S)(-[a-zA-Z]{1,2}|[!=]?=)\s))"
-    )
-    """It computes code, the name of a variable, or the operator of a test."""
-    SHELL_SOURCING = rb"\bsource\s|(^|[\s;&|('\"`])\.[ \t]|BASH_ENV"
-    PYTHON_DYNAMIC = (
-        rb"e(?<![\w.-]e)(val|xec)\b(?![ \t]+[^\s(])|getattr|attrgetter|methodcaller|__(dict|import|builtins|globals)__|"
-        rb"\b(vars|globals|locals|FunctionType)\(|\b(runpy|importlib|inspect|pickle|marshal|shelve|pkgutil|pydoc|"
-        rb"doctest|timeit|ctypes|cffi|tkinter|webbrowser|expandvars|logging\.config)\b"
-    )
-    PERL_DYNAMIC = (
-        rb"\beval(bytes)?\b(?!\s*\{)|[/}|!#][a-z]{0,9}ee[a-z]{0,9}\s*(;|\Z)|\b(do|require)\s*[$(\"']|"
-        rb"CORE::|Loader|[$%&*]\{\s*[\"']"
-    )
-    PYTHON_BYTECODE = rb"py_compile|compileall|__pycache__|\.pyc\b|cache_from_source"
-    ANY_VARIABLE = (
-        rb"(^|[\n;&|({`]|-c)[ \t]*(set|(export|declare|typeset)( -[px]+)*)[ \t]*([\n;&|)>`]|\Z)|compgen|"
-        rb"\$\{!(?!\w+\[[*@]\])|[%$*]ENV\b(?!\{[\"']?\w+[\"']?\}|\.\w)|Sys\.getenv\(\)|process\.env(?!\.)|"
-        rb"\b(environb?|getenvb?|ENVIRON|SYMTAB)\b(?!(\[|(\.get|\.setdefault)?\()\s*[\"']\w+[\"']\s*[\]),])"
-    )
-    """It lists variables, or computes their names."""
-    UMASK = rb"umask"
-    PERL_TIMES = rb"\bl?stat\b|-[MAC]\b|XSLoader|DynaLoader|syscall"
-    COMPILER_TIMES = rb"__TIMESTAMP__|GCC\s+dependency"
-    NATIVE_STATUS = (
-        rb"stat(x|at)?(64)?(_time64)?\0|last_write_time|fts(64)?_|ftw(64)?\0|syscall\0|dlsym\0|stat_i|Go build"
-    )
-
-
 class TimeUse(enum.IntEnum):
     """Whether a program uses the times of the paths that it examines."""
 
     NONE = 0
     POSSIBLE = 1
-    """Its code cannot be searched completely."""
     EVIDENT = 2
 
 
-_SHELL: Final = re.compile(rb"(ba|da|a)?sh")
-_PERL: Final = re.compile(rb"perl[\d.]*")
 _TOOLCHAIN: Final = re.compile(
     rb"([\w-]+-)?(gcc|g\+\+|cc|c\+\+|cpp|cc1|cc1plus|gfortran|f951|collect2|lto1|as|ld(\.bfd|\.gold)?)(-[\d.]+)?"
 )
-_MEDIA: Final = re.compile(rb"ffmpeg|ffprobe")
 _TEXT_TOOL: Final = re.compile(
     rb"[gm]?awk|b2sum|base(32|64|name)|bc|cat|chmod|cksum|cmp|comm|csplit|cut|dd|dirname|echo|env|(un)?expand|expr|"
     rb"factor|false|fmt|fold|[ef]?grep|head|hexdump|iconv|id|join|jq|ln|md5sum|mkdir|mktemp|nice|nl|nproc|numfmt|od|"
@@ -93,10 +40,10 @@ _TIMELESS_OPTIONS: Final[Mapping[bytes, bytes]] = {
 }
 """These tools ignore times if all their options match."""
 _TIMELESS_WITH: Final[Mapping[bytes, bytes]] = {
-    b"gzip": rb"-\d?(cd|dc|cn|nc)\w*|-c -[dn]|-[dn] -c",
-    **dict.fromkeys((b"bzip2", b"xz", b"zstd"), rb"(-\w+ )*-[\dd]?c"),
+    b"gzip": rb"(?=.*c)(?=.*[dn])(-[\dcdfnq]+ ?)+",
+    **dict.fromkeys((b"bzip2", b"xz", b"zstd"), rb"(?=.*c)(-[\dcdefkqTz]+ ?)+"),
 }
-"""These do if their options begin like this."""
+"""These do if their options together match."""
 _OF_METADATA: Final = re.compile(
     rb"ls|v?dir|stat|find|date|touch|test|\[|cp|mv|du|tree|(bsd)?tar|cpio|zip|7z.?|rsync|g?make|ninja|zsh|m?ksh"
 )
@@ -125,10 +72,12 @@ class ProgramTraits:
         above, name = posixpath.split(program.executable)
         if name in (b"busybox", b"coreutils"):
             name = posixpath.basename(program.arguments.partition(b"\0")[0])
-        self.is_python, self.is_perl = program.is_python, bool(_PERL.fullmatch(name))
+        self._is_login = program.arguments.startswith(b"-")
         is_installed = above.startswith((b"/usr/", b"/bin", b"/nix/store/")) or b"conda" in above or b"/envs/" in above
         self.name = name if is_installed and above != folder else b""
-        self.is_shell, self.is_compiler = bool(_SHELL.fullmatch(self.name)), bool(_TOOLCHAIN.fullmatch(self.name))
+        self.is_shell, self.is_compiler = bool(self.name) and program.is_shell, bool(_TOOLCHAIN.fullmatch(self.name))
+        self.is_preprocessor = self.name in (b"cc1", b"cc1plus", b"f951")
+        self.is_awk, self.is_media_tool = self.name in (b"awk", b"gawk", b"mawk"), self.name in (b"ffmpeg", b"ffprobe")
         self.is_text_tool = bool(_TEXT_TOOL.fullmatch(self.name))
         self.reports_device = bool(_OF_DEVICE.fullmatch(self.name))
         self.skips_requests = self.name == b"stat" and any(word.startswith(b"--c") for word in self.arguments)
@@ -138,71 +87,38 @@ class ProgramTraits:
         return all(re.fullmatch(options, option) for option in self._options)
 
     @property
-    def known_time_use(self) -> TimeUse | None:
-        """None if its code decides."""
+    def time_use(self) -> TimeUse:
+        """`RunPrograms` adds the exceptions for shells, compilers and ffmpeg."""
         allowed, needed = _TIMELESS_OPTIONS.get(self.name), _TIMELESS_WITH.get(self.name)
-        if any(b"filefuncs" in word or b"ts_from_file" in word for word in self.arguments):  # of gawk and ffmpeg
-            return TimeUse.EVIDENT
-        if self.is_text_tool or _MEDIA.fullmatch(self.name) or (allowed and self._has_only(allowed)):
+        if self.is_text_tool or self.is_media_tool or self.is_shell or (self.is_compiler and not self._has_plugin):
             return TimeUse.NONE
-        if needed and re.match(needed, b" ".join(self._options)):
+        if (allowed and self._has_only(allowed)) or (needed and re.fullmatch(needed, b" ".join(self._options))):
             return TimeUse.NONE
-        return TimeUse.EVIDENT if _OF_METADATA.fullmatch(self.name) else None
+        return TimeUse.EVIDENT if _OF_METADATA.fullmatch(self.name) else TimeUse.POSSIBLE
 
     @property
-    def time_hint(self) -> CodeHint | None:
-        """For an interpreter or a compiler, how its code asks for times."""
-        if self.is_shell or self.is_python:
-            return CodeHint.SHELL_TIMES if self.is_shell else CodeHint.PYTHON_TIMES
-        return CodeHint.PERL_TIMES if self.is_perl else CodeHint.COMPILER_TIMES if self.is_compiler else None
+    def _has_plugin(self) -> bool:
+        return any(option.startswith(b"-fplugin") for option in self._options)
 
     @property
-    def dynamic_hint(self) -> CodeHint | None:
-        """For an interpreter, how its code hides what it does from a search."""
-        if self.is_shell or self.is_python:
-            return CodeHint.SHELL_DYNAMIC if self.is_shell else CodeHint.PYTHON_DYNAMIC
-        return CodeHint.PERL_DYNAMIC if self.is_perl else None
-
-    def is_relevant(self, hint: CodeHint) -> bool:
-        """Whether a hint counts in a text that it has read. Most programs may pass the text on as a command."""
-        if hint in (CodeHint.SHELL_DYNAMIC, CodeHint.PYTHON_DYNAMIC, CodeHint.PERL_DYNAMIC):
-            return hint is self.dynamic_hint
-        if hint is CodeHint.SHELL_SOURCING:
-            return self.is_shell
-        return hint is CodeHint.COMPILER_TIMES or not self.is_compiler
-
-    @property
-    def is_known_tool(self) -> bool:
-        """Whether it reads no variable of a session that its arguments or scripts do not name."""
-        if self.name == b"jq":  # `env` is a function, which a file or a module may call
-            return not any(re.search(rb"\b(env|import|include)\b|^-\w*f|^--from", word) for word in self.arguments)
-        return self.is_compiler or self.name in _TIMELESS_OPTIONS or self.known_time_use is TimeUse.NONE
+    def names_its_variables(self) -> bool:
+        """Whether it reads no variable of a session that its arguments do not name. awk and jq have no `eval`."""
+        text = b" ".join(self.arguments)
+        if self.is_awk:
+            return self._has_only(rb"-[Fv].*") and not re.search(rb"ENVIRON|SYMTAB|@", text)
+        if self.name == b"jq":
+            return self._has_only(rb"-[cejnrRsS]+|--arg(json)?") and not re.search(rb"env|ENV|import|include", text)
+        if self.name in (b"env", b"printenv"):  # without a command or a name, they print all
+            pairs = zip([b"", *self.arguments], self.arguments, strict=False)
+            has_operand = any(word[:1] != b"-" and b"=" not in word and before != b"-u" for before, word in pairs)
+            return has_operand and self._has_only(rb"-i|-u\w*")
+        return self.name in _TIMELESS_OPTIONS or (self.time_use is TimeUse.NONE and not self.is_shell)
 
     @property
-    def script(self) -> bytes | None:
-        """The path from which an interpreter reads its code; `-` for stdin. None if an option supplies the code."""
-        if not (self.is_shell or self.is_python or self.is_perl):
-            return None
-        inline = rb"-\w*c\w*" if self.is_shell else rb"-[a-zA-V]*[cm].*" if self.is_python else rb"-(?![IMm])\w*[eE].*"
-        words = iter(self.arguments)
-        for word in words:
-            if re.fullmatch(inline, word, re.S):
-                return None
-            if word in (b"-", b"-s") and (self.is_shell or word == b"-"):
-                break
-            if not word.startswith(b"-"):
-                return word
-            if re.fullmatch(rb"-[a-z]*o|-[WX]", word):  # it has a value
-                next(words, None)
-        return b"-"
-
-    @property
-    def prints_variables(self) -> bool:
-        """Whether it is `env` without a command, or `printenv` without a name."""
-        pairs = zip([b"", *self.arguments], self.arguments, strict=False)
-        return self.name in (b"env", b"printenv") and all(
-            word.startswith(b"-") or b"=" in word or before in (b"-u", b"--unset") for before, word in pairs
-        )
+    def shell_command(self) -> bytes | None:
+        """For a shell that was started as `sh -c COMMAND`, and not as a login shell."""
+        is_inline = len(self.arguments) == 2 and re.fullmatch(rb"-[eu]*c[eu]*", self.arguments[0])
+        return self.arguments[1] if self.is_shell and is_inline and not self._is_login else None
 
     @property
     def overwrites_anyway(self) -> bool:
@@ -226,7 +142,7 @@ class ProgramTraits:
 
     def may_use(self, device_path: bytes) -> bool:
         """Whether a path outside the view is no input to it."""
-        is_tool = self.is_shell or self.is_text_tool or self.name in _TIMELESS_OPTIONS
+        is_tool = self.is_shell or self.name in (b"sh", b"ash") or self.is_text_tool or self.name in _TIMELESS_OPTIONS
         path = posixpath.normpath(device_path)
         is_sizing = self.name in (b"sort", b"nproc") and device_path not in self.arguments
         return bool(_STREAMS.fullmatch(path) or ((is_sizing or not is_tool) and _PLATFORM.fullmatch(path)))

@@ -14,18 +14,18 @@ _OF_SESSION: Final = re.compile(
     rb"OLDPWD|HOSTNAME|(WAYLAND_)?DISPLAY|WINDOWID|XAUTHORITY|INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|"
     rb"MANAGERPID|SESSION_MANAGER|DESKTOP_STARTUP_ID|TERM_SESSION_ID|TMUX(_PANE)?|STY|GPG_(TTY|AGENT_INFO)|WSL_INTEROP|"
     rb"SSH_(AGENT_PID|AUTH_SOCK|CLIENT|CONNECTION|TTY)|WT_SESSION|XDG_(VTNR|SEAT|ACTIVATION_TOKEN)|"
-    rb"(ALACRITTY|ATUIN|DBUS|GNOME_TERMINAL|KITTY|KONSOLE|MESHWIT|STARSHIP|VSCODE|WEZTERM|XDG_SESSION|ZELLIJ)_\w+"
+    rb"(ALACRITTY|ATUIN|DBUS|GNOME_TERMINAL|KITTY|KONSOLE|STARSHIP|VSCODE|WEZTERM|XDG_SESSION|ZELLIJ)_\w+|"
+    rb"MESHWIT_(?!CACHE_IGNORE)\w+"
 )
 """They differ between two terminals of one user."""
 _NAME: Final = re.compile(rb"[A-Z][A-Z0-9_]{2,}")
-_PREVIOUS_FOLDER: Final = re.compile(rb"\b(cd|pushd)\s+(-\S+\s+)*-(?![\w-])|~-")
 ALL_NAMES: Final = b"*"
-"""Stands for every variable of a session, except meshwit's own, which differ in each job."""
+"""Stands for every variable of a session."""
 IGNORE_VARIABLE: Final = "MESHWIT_CACHE_IGNORE"
 
 
 class IgnoredInput(enum.StrEnum):
-    """What a user declares not to matter to programs whose code cannot be searched."""
+    """What a user declares not to matter to programs that are not known."""
 
     TIMES = "times"
     SESSION = "session"
@@ -39,10 +39,9 @@ def parse_ignored(variables: Mapping[bytes, bytes]) -> set[IgnoredInput]:
     return set(map(IgnoredInput, words))
 
 
-def find_session_names(code: bytes) -> frozenset[bytes]:
-    """The variables of a session that a script names."""
-    implied = [b"OLDPWD"] if _PREVIOUS_FOLDER.search(code) else []
-    return frozenset(filter(_OF_SESSION.fullmatch, {*_NAME.findall(code), *implied}))
+def find_session_names(text: bytes) -> frozenset[bytes]:
+    """The variables of a session that a text names."""
+    return frozenset(filter(_OF_SESSION.fullmatch, _NAME.findall(text)))
 
 
 class RunSettings:
@@ -59,9 +58,7 @@ class RunSettings:
             counted = dict(self._others) | {
                 b"the variable " + name: value
                 for name, value in self._variables.items()
-                if name in (*session_names, IGNORE_VARIABLE.encode())
-                or not _OF_SESSION.fullmatch(name)
-                or (counts_all and not name.startswith(b"MESHWIT_"))
+                if counts_all or name in session_names or not _OF_SESSION.fullmatch(name)
             }
             tags = {name: digest_of((name, value))[0] for name, value in counted.items()}
             self._digests[session_names] = SettingsDigest(digest_of(sorted(counted.items())), tags, session_names)
@@ -73,5 +70,5 @@ class RunSettings:
         if now.digest == earlier.digest:
             return ""
         name = min((name for name, _ in now.tags.items() ^ earlier.tags.items()), default=b"a variable")
-        is_of_session = _OF_SESSION.fullmatch(name.split()[-1]) and b" MESHWIT_" not in name
+        is_of_session = _OF_SESSION.fullmatch(name.split()[-1])
         return f"{display_path(name)} has changed" + (f" (see {IGNORE_VARIABLE})" if is_of_session else "")

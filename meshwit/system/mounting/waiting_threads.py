@@ -9,20 +9,30 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from mmap import PAGESIZE
-from typing import TYPE_CHECKING, Final, TypeVar
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 INSPECTABLE_MINOR: Final = 32
 """The FUSE version of Linux 5.10. Earlier kernels may block the inspection of a thread that is starting a program."""
 WAIT_S: Final = 2.0
-_ARGUMENT_BYTES_MAX: Final = 1 << 17
+_ARGUMENT_BYTES: Final = 1 << 17
 _PATH_BYTES_MAX: Final = 4096
 _FLAGS_AT: Final = {"x86_64": {2: 1, 257: 2}, "aarch64": {56: 2}, "riscv64": {56: 2}}
 """The position of the flags, by the numbers of `open` and `openat`."""
 _reader: Final = ThreadPoolExecutor(1, "meshwit-inspection")
 _PRESENT_OR_SWAPPED: Final = 3 << 62
 _T = TypeVar("_T")
+
+
+class SystemCall(NamedTuple):
+    """With the addresses of the top of the stack and of the next instruction."""
+
+    number: int
+    arguments: list[int]
+    stack: int
+    code: int
 
 
 class ResidentMemory:
@@ -64,9 +74,14 @@ def inspect_memory(thread: int, inspect: Callable[[ResidentMemory], _T]) -> _T:
     return _reader.submit(call).result(WAIT_S)
 
 
-def read_stack_pointer(thread: int) -> int:
-    """The address of the top of its stack."""
-    return _read_call(thread)[7]
+def read_stack_word(thread: int, address: int) -> int:
+    """The 64-bit value at an address in its stack."""
+    return int.from_bytes(_read_memory(thread, "mem", address, 8), sys.byteorder)
+
+
+def read_mappings(thread: int) -> bytes:
+    """The lines of its `maps`."""
+    return _read_whole(thread, "maps")
 
 
 def read_executable(thread: int) -> bytes:
@@ -76,12 +91,18 @@ def read_executable(thread: int) -> bytes:
 
 def read_arguments(thread: int) -> bytes:
     """Its arguments, each ended by a null byte."""
-    return _read_memory(thread, "cmdline", 0, _ARGUMENT_BYTES_MAX)
+    arguments = _read_memory(thread, "cmdline", 0, _ARGUMENT_BYTES)
+    return arguments if len(arguments) < _ARGUMENT_BYTES else _read_whole(thread, "cmdline")
+
+
+def read_variables(thread: int) -> list[bytes]:
+    """Those with which its program was started, as `NAME=VALUE`."""
+    return _read_whole(thread, "environ").split(b"\0")
 
 
 def read_path_argument(thread: int) -> bytes:
     """The first path that it has passed to its current system call."""
-    _, first, second, *_ = _read_call(thread)
+    first, second, *_ = read_call(thread).arguments
     is_descriptor = first < 1 << 16 or first & 0xFFFFFFFF == -100 & 0xFFFFFFFF  # AT_FDCWD
     address = (second if is_descriptor else first) & (1 << 56) - 1
     return _read_memory(thread, "mem", address, _PATH_BYTES_MAX).partition(b"\0")[0]
@@ -89,21 +110,29 @@ def read_path_argument(thread: int) -> bytes:
 
 def read_creation_mode(thread: int) -> int | None:
     """The mode with which its current `open` would create an absent file; None if it is not known to do so."""
-    number, *arguments = _read_call(thread)
+    number, arguments, *_ = read_call(thread)
     at = _FLAGS_AT.get(os.uname().machine, {}).get(number)
     if at is None or not arguments[at] & os.O_CREAT:
         return None
-    umask = _read(thread, "status").partition(b"\nUmask:")[2].split()[:1]
-    return arguments[at + 1] & ~int(umask[0], 8) & 0o7777 if umask else None
+    return arguments[at + 1] & ~read_umask(thread) & 0o7777
 
 
-def _read_call(thread: int) -> list[int]:
+def read_umask(thread: int) -> int:
+    """Its current umask."""
+    if not (fields := _read(thread, "status").partition(b"\nUmask:")[2].split()):
+        raise OSError(errno.ESRCH, "the thread has ended")
+    return int(fields[0], 8)
+
+
+def read_call(thread: int) -> SystemCall:
+    """The one in which it waits."""
     deadline = time.monotonic() + WAIT_S
     while (fields := _read(thread, "syscall").split()) == [b"running"] and time.monotonic() < deadline:
         time.sleep(1e-5)  # the request can arrive before its thread sleeps
-    if len(fields) < 8:
+    if len(fields) < 9:
         raise OSError(errno.EAGAIN, "the thread is not in a system call")
-    return [int(field, 0) for field in fields[:8]]
+    number, *arguments, stack, code = (int(field, 0) for field in fields)
+    return SystemCall(number, arguments, stack, code)
 
 
 def _read_memory(thread: int, name: str, offset: int, size: int) -> bytes:
@@ -111,6 +140,10 @@ def _read_memory(thread: int, name: str, offset: int, size: int) -> bytes:
     if os.stat(f"/proc/{thread}/task").st_nlink <= 3:
         return _read(thread, name, offset, size)
     return _reader.submit(_read, thread, name, offset, size).result(WAIT_S)
+
+
+def _read_whole(thread: int, name: str) -> bytes:
+    return _reader.submit(Path(f"/proc/{thread}/{name}").read_bytes).result(WAIT_S)
 
 
 def _read(thread: int, name: str, offset: int = 0, size: int = 512) -> bytes:

@@ -18,26 +18,34 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting import waiting_threads
 from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS
-from meshwit.system.mounting.fuse import NodeAttributes, OpenedFile
+from meshwit.system.mounting.fuse import OPENED_TO_EXECUTE, NodeAttributes, OpenedFile
 from meshwit.system.mounting.python_frames import PythonStack
 from meshwit.workspace.file_view.filesystem import ENTRY_S, ViewFilesystem
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
-from meshwit.workspace.file_view.python_requests import discards_times, is_module_search
+from meshwit.workspace.file_view.python_requests import is_loading_module, is_module_search, name_sought_module
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
+from meshwit.workspace.file_view.time_readers import TimeReaders
 from meshwit.workspace.file_view.write_layer import refuse
-from meshwit.workspace.input_trace import FirstWrite, InputTrace, TracedListing, TracedPath, TracedProgram
+from meshwit.workspace.input_trace import (
+    CODE_VARIABLES,
+    TRACE_FORMAT,
+    FirstWrite,
+    InputTrace,
+    TracedListing,
+    TracedPath,
+    TracedProgram,
+)
 from meshwit.workspace.observations import FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, is_bytecode
 
 LOOKUPS_MAX: Final = 32
 """Of one path. After more, the run counts as having tested for it."""
 TRACE_BYTES_MAX: Final = 30 * 10**6
 """A trace must fit into the reply."""
 NOT_TRACED: Final = "was not traced"
+_UNINSPECTED: Final = "ran a program that cannot be inspected"
 _PATH_BYTES: Final = 150
-_FMODE_EXEC: Final = 0x20
-"""The kernel opens the file in order to start it as a new program."""
 
 
 class TracingFilesystem(ViewFilesystem):
@@ -45,9 +53,12 @@ class TracingFilesystem(ViewFilesystem):
 
     def begin_trace(self, obstacle: str = "") -> None:
         """Forget the earlier task. With an `obstacle`, no process is inspected."""
-        self._trace, self._trace_bytes = InputTrace(obstacle=obstacle), 0
+        self._trace, self._trace_bytes = InputTrace(TRACE_FORMAT, obstacle=obstacle), 0
         self._programs: dict[TracedProgram, int] = {}
         self._pythons: dict[int, dict[int, PythonStack]] = {}
+        self._shells: set[int] = set()
+        self._starting: set[int] = set()
+        self._times = TimeReaders()
         self._subjects: dict[ViewNode, TracedPath] = {}
         self._looked_up: dict[int, ViewNode] = {}
         self._layer.system_paths.clear()
@@ -77,13 +88,15 @@ class TracingFilesystem(ViewFilesystem):
             executable = waiting_threads.read_executable(self.thread)
             program = TracedProgram(executable, waiting_threads.read_arguments(self.thread))
         except OSError:
-            self._give_up("ran a program that cannot be inspected")
+            self._give_up(_UNINSPECTED)
             return 0
         if program not in self._programs:
             self._programs[program] = len(self._programs)
             self._grow(_PATH_BYTES + len(program.arguments))
             if program.is_python:
                 self._pythons[self._programs[program]] = {}
+            elif program.is_shell:
+                self._shells.add(self._programs[program])
         return self._programs[program]
 
     def _find_stack(self, program: int) -> PythonStack | None:
@@ -145,6 +158,8 @@ class TracingFilesystem(ViewFilesystem):
         if not folder.origin and path in self._trace.paths:  # the task has made the folder
             status = self._trace.paths[path].status
         traced = self._note_path(path, status)
+        if not (status and stat.S_ISDIR(status.mode)):
+            self._note_bytecode(path)
         if folder.is_system or len(traced.lookups) >= LOOKUPS_MAX:
             traced.is_needed |= not (status and stat.S_ISDIR(status.mode))
         elif traced.write is FirstWrite.NONE:
@@ -161,7 +176,9 @@ class TracingFilesystem(ViewFilesystem):
         if node.origin in KERNEL_FOLDERS and not path.startswith(KERNEL_FOLDERS):
             self._give_up(f"reached {display_path(node.origin)} through {display_path(path)}")
         path = (path + b"/").replace(b"/proc/%d/" % self.thread, b"/proc/self/")[:-1]
-        if (use := (self._identify_program(), path)) not in self._trace.device_paths:
+        if (program := self._identify_program()) in self._shells:
+            self._times.note_shell_test(self.thread, TracedPath())
+        if (use := (program, path)) not in self._trace.device_paths:
             self._trace.device_paths.add(use)
             self._grow(len(path))
 
@@ -221,12 +238,30 @@ class TracingFilesystem(ViewFilesystem):
     def examine(self, node: int) -> NodeAttributes:
         """See `FuseFilesystem`. A `stat` by name directly follows its lookup."""
         found, program = self._nodes[node], self._identify_program()
-        examiners = self._find_subject(found).examiners
+        traced, stack = self._find_subject(found), self._find_stack(program)
         is_named = self._looked_up.pop(self.thread, None) is found or not stat.S_ISREG(found.mode)
-        stack = self._find_stack(program) if found.is_folder and program not in examiners else None
-        if not (stack and discards_times(stack)):
-            examiners[program] = is_named or examiners.get(program, False)
+        if stack and found.is_folder and (module := name_sought_module(stack)):
+            self._trace.sought_modules.add(module)
+        elif not self._trace.obstacle:
+            traced.examiners[program] = is_named or traced.examiners.get(program, False)
+            self._note_times(traced, program)
+            if found.is_folder:
+                self._note_bytecode(found.name)
         return super().examine(node)
+
+    def _note_times(self, traced: TracedPath, program: int) -> None:
+        if program in self._shells:
+            self._times.note_shell_test(self.thread, traced)
+            traced.time_readers.add(program)
+        elif program not in traced.time_readers and self._times.may_read(
+            self.thread, program, self._find_stack(program)
+        ):
+            traced.time_readers.add(program)
+
+    def _note_bytecode(self, path: bytes) -> None:
+        if is_bytecode(path) and not self._trace.uses_bytecode:
+            stack = self._find_stack(self._identify_program())
+            self._trace.uses_bytecode = not (stack and is_loading_module(stack))
 
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
         """See `FuseFilesystem`."""
@@ -257,21 +292,36 @@ class TracingFilesystem(ViewFilesystem):
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
         reads = access != os.O_WRONLY and not flags & os.O_TRUNC
-        reads_output = access == os.O_RDONLY and node.content
         traced.is_read |= reads
-        if (reads or reads_output) and not flags & _FMODE_EXEC:
-            program = self._identify_program()
-            if reads:
-                traced.readers.add(program)
-            if reads_output:
-                self._note_output_read(program, node)
+        if flags & OPENED_TO_EXECUTE:
+            self._note_start(node)
+        elif reads:
+            traced.readers.add(program := self._identify_program())
+            self._note_variables()
+            if node.content and node.mode & 0o111:
+                self._trace.script_runners.add(program)
         return super()._add_handle(node, flags)
 
-    def _note_output_read(self, program: int, node: ViewNode) -> None:
-        self._trace.read_outputs.add((program, node.name))
-        self._grow(len(node.name))
-        if node.mode & 0o111:
-            self._trace.script_runners.add(program)
+    def _note_start(self, node: ViewNode) -> None:
+        if not self._trace.obstacle:
+            if not self._trace.started_files:
+                self._trace.launcher = self._identify_program()
+            self._trace.started_files.add(self._layer.locate(node))
+            self._starting.add(self.thread)
+            try:
+                self._trace.umasks.add(waiting_threads.read_umask(self.thread))
+            except OSError:
+                self._give_up(_UNINSPECTED)
+
+    def _note_variables(self) -> None:
+        """A new program has them when it opens its first file."""
+        if self.thread in self._starting:
+            self._starting.remove(self.thread)
+            try:
+                found = map(CODE_VARIABLES.match, waiting_threads.read_variables(self.thread))
+                self._trace.code_variables.update(match[1] for match in found if match)
+            except OSError:
+                self._give_up(_UNINSPECTED)
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""

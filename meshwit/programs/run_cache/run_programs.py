@@ -1,0 +1,167 @@
+"""Decides which times, variables and listed names the programs of a run can have used.
+
+All of them count, except where the trace, a plain command or a standard tool rules that out. No script is searched for
+what it might do, since it can compute its code.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import stat
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
+from typing import Final
+
+from meshwit.programs.run_cache.file_contents import hash_version, read_version
+from meshwit.programs.run_cache.plain_commands import PlainCommand, parse_plain
+from meshwit.programs.run_cache.program_traits import ProgramTraits, TimeUse
+from meshwit.programs.run_cache.run_settings import ALL_NAMES, IgnoredInput, find_session_names, parse_ignored
+from meshwit.workspace.input_trace import InputTrace, TracedPath
+from meshwit.workspace.observations import FileStatus
+
+_SEARCHED_BYTES_MAX: Final = 20 * 10**6
+_CHANGES_SHELL: Final = frozenset(b"BASH_ENV BASHOPTS SHELLOPTS GLOBSORT BASH_FUNC_command_not_found_handle%%".split())
+_LOADER: Final = re.compile(rb".*/ld-[\w.-]+\.so[\d.]*")
+_LIBRARY: Final = re.compile(rb".*/(lib|ld-|gconv/)[\w.+-]+\.so[\d.]*")
+_LINE_SPLICE: Final = re.compile(rb"\\[ \t\r]*\n")
+
+
+class RunPrograms:
+    """Of a run in a `folder`. Programs are positions in `traits`. Raises as `read_version`."""
+
+    def __init__(self, trace: InputTrace, folder: bytes, variables: Mapping[bytes, bytes]) -> None:
+        self._trace, self._ignored = trace, parse_ignored(variables)
+        self.traits = [ProgramTraits(program, folder) for program in trace.programs]
+        self._read: list[dict[bytes, FileStatus]] = [{} for _ in self.traits]
+        for path, seen in trace.paths.items():
+            if seen.status and stat.S_ISREG(seen.status.mode):
+                for number in seen.readers:
+                    self._read[number][path] = seen.status
+        numbers = range(len(self.traits))
+        self._extended = set(filter(self._has_extension, numbers))
+        self._commands = list(map(self._parse_command, numbers))
+        self._time_uses = list(map(self._find_time_use, numbers))
+        self._timed = {path for number in numbers for path in self._list_timed(number)}
+
+    def _has_extension(self, number: int) -> bool:
+        """Whether a tool has loaded native code, such as a builtin of bash or an extension of gawk."""
+        traits = self.traits[number]
+        if self._trace.code_variables & {b"LD_PRELOAD", b"LD_AUDIT"}:
+            return True
+        others = (file for file in self._read[number].items() if not _LIBRARY.fullmatch(file[0]))
+        return (traits.is_shell or traits.is_awk) and any(_is_binary(*file) for file in others)
+
+    def _parse_command(self, number: int) -> PlainCommand | None:
+        """All that a shell has run, if that is plain. bash runs a script without `#!` under its own arguments."""
+        traits = self.traits[number]
+        has_scripts = number in self._trace.script_runners or any(
+            path.endswith(b"bashrc") or (status.mode & 0o111 and not _LIBRARY.fullmatch(path))
+            for path, status in self._read[number].items()
+        )
+        if has_scripts or self._trace.code_variables & _CHANGES_SHELL or traits.shell_command is None:
+            return None
+        command = parse_plain(traits.shell_command)
+        if command and any(map(self._adds_code, command.words)):
+            return None
+        return command
+
+    def _adds_code(self, word: bytes) -> bool:
+        """Whether a word calls an exported function, or changes the shell."""
+        return b"BASH_FUNC_%s%%%%" % word in self._trace.code_variables or word.startswith((b"BASH", b"GLOBSORT"))
+
+    def list_patterns(self, number: int) -> tuple[bytes, ...]:
+        """All patterns by which a program selects the names that it lists; none if it may use any name."""
+        command = self._commands[number]
+        return command.patterns if command else ()
+
+    # --- variables -------------------------------------------------------------------------------------------------
+
+    def list_session_names(self) -> frozenset[bytes]:
+        """See `SettingsDigest`."""
+        words = [word for traits in self.traits for word in traits.arguments]
+        words += (word for command in self._commands if command for word in command.words)
+        names = find_session_names(b" ".join(words))
+        is_complete = IgnoredInput.SESSION in self._ignored or self._reads_only_named_variables()
+        return names if is_complete else names | {ALL_NAMES}
+
+    def _reads_only_named_variables(self) -> bool:
+        own = set(range(len(self.traits))) - {self._trace.launcher}
+        unseen = self._trace.started_files - {traits.executable for traits in self.traits}  # static, or a script
+        return (
+            all(map(_LOADER.fullmatch, unseen))
+            and not self._extended
+            and not any(path.endswith(b"/environ") for _, path in self._trace.device_paths)
+            and all(self._commands[number] or self.traits[number].names_its_variables for number in own)
+        )
+
+    # --- times -----------------------------------------------------------------------------------------------------
+
+    def uses_times(self, path: bytes, seen: TracedPath) -> bool:
+        """Whether those of a path count."""
+        readers = set(seen.time_readers)
+        if seen.status and stat.S_ISREG(seen.status.mode) and not (seen.write or seen.is_read):
+            readers.update(seen.lookups - seen.examiners.keys())  # statx can skip its request
+        use = max((self._time_uses[number] for number in readers), default=TimeUse.NONE)
+        is_possible = use is TimeUse.POSSIBLE and IgnoredInput.TIMES not in self._ignored
+        return use is TimeUse.EVIDENT or is_possible or seen.is_compared or path in self._timed
+
+    def _find_time_use(self, number: int) -> TimeUse:
+        traits = self.traits[number]
+        if traits.is_media_tool and self._mentions(number, b"ts_from_file"):
+            return TimeUse.EVIDENT
+        return max(traits.time_use, TimeUse.POSSIBLE if number in self._extended else TimeUse.NONE)
+
+    def _list_timed(self, number: int) -> Iterator[bytes]:
+        """The paths whose times matter to a tool that otherwise ignores them."""
+        if self.traits[number].is_preprocessor:
+            yield from self._list_timed_sources(number)
+        elif self.traits[number].is_shell and not self._commands[number]:
+            yield from self._list_sorted_matches(number)
+
+    def _list_timed_sources(self, number: int) -> Iterator[bytes]:
+        """`__TIMESTAMP__` loads the time zone, and `#pragma once` tells equal files apart by their times."""
+        may_warn = self._mentions(number, b"_Pragma") or self._mentions(number, b"pragma", b"GCC", b"dependency")
+        if may_warn or b"TZ" in self._trace.code_variables or b"/etc/localtime" in self._trace.paths:
+            yield from self._read[number]
+        copies = defaultdict(list)
+        for path, status in self._read[number].items():
+            copies[hash_version(path, status)].append(path)
+        yield from (path for paths in copies.values() if len(paths) > 1 for path in paths)
+
+    def _list_sorted_matches(self, number: int) -> Iterator[bytes]:
+        """As of 5.3, bash can sort the matches of a pattern by time."""
+        folders = tuple(posixpath.join(one.path, b"") for one in self._trace.listings if one.program == number)
+        binary = self.traits[number].executable
+        status = self._trace.paths.get(binary, TracedPath()).status
+        if folders and (status is None or _contains(binary, status, (b"GLOBSORT",))):
+            for path, seen in self._trace.paths.items():
+                is_file = seen.status and stat.S_ISREG(seen.status.mode)
+                if seen.examiners.get(number) and (is_file or path.startswith(folders)):
+                    yield path
+
+    def _mentions(self, number: int, *words: bytes) -> bool:
+        """Whether all are in the arguments of a program, or in one text outside `/usr` that it has read."""
+        arguments = b" ".join(self.traits[number].arguments)
+        return all(word in arguments for word in words) or any(
+            not path.startswith(b"/usr/") and b"\0" not in _read_head(path, status) and _contains(path, status, words)
+            for path, status in self._read[number].items()
+        )
+
+
+def _is_binary(path: bytes, status: FileStatus) -> bool:
+    return _read_head(path, status).startswith(b"\x7fELF")
+
+
+@lru_cache(10_000)
+def _read_head(path: bytes, status: FileStatus) -> bytes:
+    return read_version(path, status, 256)
+
+
+@lru_cache(10_000)
+def _contains(path: bytes, status: FileStatus, words: tuple[bytes, ...]) -> bool:
+    if status.size > _SEARCHED_BYTES_MAX:
+        return True
+    content = _LINE_SPLICE.sub(b"", read_version(path, status, status.size))
+    return all(word in content for word in words)
