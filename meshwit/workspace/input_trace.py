@@ -17,7 +17,9 @@ from meshwit.workspace.observations import FileStatus
 TRACE_FORMAT: Final = 3
 """Change it whenever a trace or a condition of the run cache changes its meaning. Others are not used."""
 ANY_MODULE: Final = b"*"
-CODE_VARIABLES: Final = re.compile(rb"(LD_PRELOAD|LD_AUDIT|BASH_ENV|BASH_FUNC_[^=]*|BASHOPTS|SHELLOPTS|GLOBSORT|TZ)=")
+TOOL_VARIABLES: Final = re.compile(
+    rb"(LD_PRELOAD|LD_AUDIT|BASH_ENV|BASH_FUNC_[^=]*|BASHOPTS|SHELLOPTS|GLOBSORT|TZDIR)=|TZ=(?!:?\w)"
+)
 """These change what a standard tool can do or see."""
 
 
@@ -47,7 +49,7 @@ class TracedProgram(msgspec.Struct, frozen=True, array_like=True):
         return bool(re.search(rb"/python[\d.]*t?\Z", self.executable))
 
     @property
-    def is_shell(self) -> bool:
+    def has_shell_name(self) -> bool:
         """Whether it is named like bash or dash."""
         return self.executable.endswith((b"/bash", b"/dash"))
 
@@ -96,7 +98,7 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     Attributes:
         device_paths: the paths outside the view that programs have named, such as those in `/proc`.
         launcher: the program of meshwit that has started the command.
-        code_variables: the names of those `CODE_VARIABLES` with which any program was started.
+        tool_variables: the names of those `TOOL_VARIABLES` with which any program was started.
         started_files: the binaries and scripts that the kernel has executed.
         umasks: those with which it has.
         script_runners: the programs that have read an executable file of the run's making, as bash does without `#!`.
@@ -112,7 +114,7 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     listings: set[TracedListing] = set()
     device_paths: set[tuple[int, bytes]] = set()
     launcher: int | None = None
-    code_variables: set[bytes] = set()
+    tool_variables: set[bytes] = set()
     started_files: set[bytes] = set()
     umasks: set[int] = set()
     script_runners: set[int] = set()

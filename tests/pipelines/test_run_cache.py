@@ -38,6 +38,8 @@ IGNORE_TIMES = [
     "gzip -nc in > out",
     f"""{PYTHON} -c 'import csv, pathlib, words; exec("print(*csv.reader(pathlib.Path(\\"in\\").open()))")'""",
     "for name in in other; do eval '[ -s $name ]' && cat $name; done",
+    "env -C d sh -c 'for f in *.txt; do [ -f $f ] && cat $f; done' > out",
+    "date > /dev/null; TZ=UTC gcc -E -P -xc in > out",
     "echo 'int x;' | gcc -xc -c -o out -",
     f"{PYTHON} main.py",
     f"{NATIVE} > out",
@@ -253,8 +255,9 @@ def test_times_count_however_the_code_is_spelled(desk):
         'e""val "[ other -o""t link ]"',
         'set -- [ in -n\\t d ]; "$@"',
         "[ in -nt /dev/stdin ] < other",
+        "[ other -ot /dev/stdin ] < in",
         "[ in -nt /dev/null ]",
-        "[ other -ef twin ]",
+        "[ linked -ef twin ]",
     ]
     python = [
         'import sys; print(sys.modules["posix"].__getattribute__("fst" "at")(0)[8])',
@@ -267,13 +270,15 @@ def test_times_count_however_the_code_is_spelled(desk):
         *(f"{PYTHON} -c '{code}' < in" for code in python),
         """perl -e '$_ = "x"; s,x,"(st" . "at q(in))[9]",ee and print'""",
         "gcc -E -P -xc in",
+        "gcc -E -P -xc - < in",
+        *(f"TZ={zone} gcc -E -P -xc in" for zone in ("UTC", "ABC-1", ":")),
         "gcc -E -P once.c",
         "gcc -E -P depends.c 2>&1",
     ]
-    setup = """printf '#pragma once\\n#define J(a, b) a##b\\nJ(__TIME, STAMP__)' > in; ln other twin
+    setup = """printf '#pragma once\\n#define J(a, b) a##b\\nJ(__TIME, STAMP__)' > in; : > linked; ln linked twin
         printf '#pragma once\\nword' | tee a.h > b.h; printf '#include "%s.h"\\n' a b > once.c
         echo '#pragma GCC /**/ dependency "a.h"' > depends.c; touch -d @1600000000 in *.[ch]"""
-    check_edit_shows(desk, "spelled", commands, setup, "touch -d @4000000000 in a.h; rm twin; cp -p other twin")
+    check_edit_shows(desk, "spelled", commands, setup, "touch -d @4000000000 in a.h; rm twin; cp -p linked twin")
 
 
 @long
@@ -323,7 +328,7 @@ numpy.savetxt("out", numpy.loadtxt("in", ndmin=1))"""
 @long
 @needs_tools
 def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
-    line = "each --here 'gcc {} -o program && ./program' ::: main.c"
+    line = "each --here 'gcc -flto {} -o program && ./program' ::: main.c"
     shell("echo '#include <stdint.h>\nint main() {} // eval $x' > main.c")
     done = shell(f"{line} 2> /dev/null; rm program; touch main.c; {line}")
     assert "1 on cache" in done.stderr, explain(shell, done.stderr)
@@ -406,6 +411,7 @@ def test_session_variables_count_when_they_are_read_without_a_name(shell):
         "printenv KIT'TY'_PID",
         "env | grep ^MESHWIT_COL",
         "./static",
+        "A=KIT; A+=TY_PID; export OPTIND=A; printenv OPTIND",
         "./program | grep ^KIT",
         "a=KIT; declare -n b=${a}TY_PID; echo $b",
         f"""{PYTHON} -c 'from os import getenv as get; print(get("KIT" + "TY_PID"))'""",
@@ -414,7 +420,7 @@ def test_session_variables_count_when_they_are_read_without_a_name(shell):
     shell(f"cp $(command -v env) program; echo '{source}' | gcc -xc -static -o static -")
     (shell.folder / "lines").write_text("".join(f"{script}\n" for script in scripts))
     for value in ("/usr", "/etc", "/usr"):
-        session = f"export KITTY_PID={value} OLDPWD={value} MESHWIT_COLOUR={value}"
+        session = f"export KITTY_PID={ord(value[1])} OLDPWD={value} MESHWIT_COLOUR={value}"
         done = shell(f"{session}; each --here -k < lines")
         assert done.stdout == shell(f'{session}; while read -r line; do bash -c "$line"; done < lines').stdout
     assert "missed" not in done.stderr

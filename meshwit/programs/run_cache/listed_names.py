@@ -12,7 +12,7 @@ from meshwit.programs.run_cache.cached_runs import digest_of
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.paths import is_bytecode
 
-_MODULE: Final = re.compile(rb".*\.(py|pyc|so|pth|dist-info|egg|egg-info|egg-link)", re.S)
+_MODULE: Final = re.compile(rb".*\.(py|pyc|so|pth|dist-info|egg|egg-info|egg-link)", re.S | re.I)
 
 
 def digest_names(found: FolderNames, patterns: Sequence[bytes]) -> bytes:

@@ -20,7 +20,8 @@ class TimeUse(enum.IntEnum):
 
 
 _TOOLCHAIN: Final = re.compile(
-    rb"([\w-]+-)?(gcc|g\+\+|cc|c\+\+|cpp|cc1|cc1plus|gfortran|f951|collect2|lto1|as|ld(\.bfd|\.gold)?)(-[\d.]+)?"
+    rb"([\w-]+-)?"
+    rb"(gcc|g\+\+|cc|c\+\+|cpp|cc1|cc1plus|gfortran|f951|collect2|lto1|lto-wrapper|as|ld(\.bfd|\.gold)?)(-[\d.]+)?"
 )
 _TEXT_TOOL: Final = re.compile(
     rb"[gm]?awk|b2sum|base(32|64|name)|bc|cat|chmod|cksum|cmp|comm|csplit|cut|dd|dirname|echo|env|(un)?expand|expr|"
@@ -75,7 +76,10 @@ class ProgramTraits:
         self._is_login = program.arguments.startswith(b"-")
         is_installed = above.startswith((b"/usr/", b"/bin", b"/nix/store/")) or b"conda" in above or b"/envs/" in above
         self.name = name if is_installed and above != folder else b""
-        self.is_shell, self.is_compiler = bool(self.name) and program.is_shell, bool(_TOOLCHAIN.fullmatch(self.name))
+        self.is_shell, self.is_compiler = (
+            bool(self.name) and program.has_shell_name,
+            bool(_TOOLCHAIN.fullmatch(self.name)),
+        )
         self.is_preprocessor = self.name in (b"cc1", b"cc1plus", b"f951")
         self.is_awk, self.is_media_tool = self.name in (b"awk", b"gawk", b"mawk"), self.name in (b"ffmpeg", b"ffprobe")
         self.is_text_tool = bool(_TEXT_TOOL.fullmatch(self.name))
@@ -102,12 +106,12 @@ class ProgramTraits:
 
     @property
     def names_its_variables(self) -> bool:
-        """Whether it reads no variable of a session that its arguments do not name. awk and jq have no `eval`."""
+        """Whether it reads no variable of a session that its arguments do not name. awk has no `eval`."""
         text = b" ".join(self.arguments)
         if self.is_awk:
             return self._has_only(rb"-[Fv].*") and not re.search(rb"ENVIRON|SYMTAB|@", text)
-        if self.name == b"jq":
-            return self._has_only(rb"-[cejnrRsS]+|--arg(json)?") and not re.search(rb"env|ENV|import|include", text)
+        if self.name == b"jq" or (self.is_compiler and b"-specs" in text):  # their files can read variables
+            return False
         if self.name in (b"env", b"printenv"):  # without a command or a name, they print all
             pairs = zip([b"", *self.arguments], self.arguments, strict=False)
             has_operand = any(word[:1] != b"-" and b"=" not in word and before != b"-u" for before, word in pairs)

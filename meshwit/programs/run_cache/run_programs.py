@@ -25,6 +25,11 @@ _SEARCHED_BYTES_MAX: Final = 20 * 10**6
 _CHANGES_SHELL: Final = frozenset(b"BASH_ENV BASHOPTS SHELLOPTS GLOBSORT BASH_FUNC_command_not_found_handle%%".split())
 _LOADER: Final = re.compile(rb".*/ld-[\w.-]+\.so[\d.]*")
 _LIBRARY: Final = re.compile(rb".*/(lib|ld-|gconv/)[\w.+-]+\.so[\d.]*")
+_GLIBC: Final = re.compile(rb".*/libc(\.so\.6|-2\.\d+\.so)")
+_TIME_ZONE: Final = re.compile(rb".*/(localtime|zoneinfo(/.*)?)")
+_EVALUATED_VARIABLES: Final = (b"BASH", b"GLOBSORT", b"HISTCMD", b"OPTIND", b"RANDOM", b"SECONDS", b"SRANDOM")
+_CLOCK: Final = b"/tmp"
+"""Its time is that of the last temporary file of any program, including meshwit."""
 _LINE_SPLICE: Final = re.compile(rb"\\[ \t\r]*\n")
 
 
@@ -37,7 +42,8 @@ class RunPrograms:
         self._read: list[dict[bytes, FileStatus]] = [{} for _ in self.traits]
         for path, seen in trace.paths.items():
             if seen.status and stat.S_ISREG(seen.status.mode):
-                for number in seen.readers:
+                inheritors = (number for number, is_named in seen.examiners.items() if seen.is_read and not is_named)
+                for number in seen.readers.union(inheritors):
                     self._read[number][path] = seen.status
         numbers = range(len(self.traits))
         self._extended = set(filter(self._has_extension, numbers))
@@ -48,7 +54,7 @@ class RunPrograms:
     def _has_extension(self, number: int) -> bool:
         """Whether a tool has loaded native code, such as a builtin of bash or an extension of gawk."""
         traits = self.traits[number]
-        if self._trace.code_variables & {b"LD_PRELOAD", b"LD_AUDIT"}:
+        if self._trace.tool_variables & {b"LD_PRELOAD", b"LD_AUDIT"}:
             return True
         others = (file for file in self._read[number].items() if not _LIBRARY.fullmatch(file[0]))
         return (traits.is_shell or traits.is_awk) and any(_is_binary(*file) for file in others)
@@ -60,7 +66,7 @@ class RunPrograms:
             path.endswith(b"bashrc") or (status.mode & 0o111 and not _LIBRARY.fullmatch(path))
             for path, status in self._read[number].items()
         )
-        if has_scripts or self._trace.code_variables & _CHANGES_SHELL or traits.shell_command is None:
+        if has_scripts or self._trace.tool_variables & _CHANGES_SHELL or traits.shell_command is None:
             return None
         command = parse_plain(traits.shell_command)
         if command and any(map(self._adds_code, command.words)):
@@ -69,7 +75,7 @@ class RunPrograms:
 
     def _adds_code(self, word: bytes) -> bool:
         """Whether a word calls an exported function, or changes the shell."""
-        return b"BASH_FUNC_%s%%%%" % word in self._trace.code_variables or word.startswith((b"BASH", b"GLOBSORT"))
+        return b"BASH_FUNC_%s%%%%" % word in self._trace.tool_variables or word.startswith(_EVALUATED_VARIABLES)
 
     def list_patterns(self, number: int) -> tuple[bytes, ...]:
         """All patterns by which a program selects the names that it lists; none if it may use any name."""
@@ -102,9 +108,9 @@ class RunPrograms:
         """Whether those of a path count."""
         readers = set(seen.time_readers)
         if seen.status and stat.S_ISREG(seen.status.mode) and not (seen.write or seen.is_read):
-            readers.update(seen.lookups - seen.examiners.keys())  # statx can skip its request
+            readers.update(set(seen.lookups) - set(seen.examiners))  # statx can skip its request
         use = max((self._time_uses[number] for number in readers), default=TimeUse.NONE)
-        is_possible = use is TimeUse.POSSIBLE and IgnoredInput.TIMES not in self._ignored
+        is_possible = use is TimeUse.POSSIBLE and IgnoredInput.TIMES not in self._ignored and path != _CLOCK
         return use is TimeUse.EVIDENT or is_possible or seen.is_compared or path in self._timed
 
     def _find_time_use(self, number: int) -> TimeUse:
@@ -121,14 +127,25 @@ class RunPrograms:
             yield from self._list_sorted_matches(number)
 
     def _list_timed_sources(self, number: int) -> Iterator[bytes]:
-        """`__TIMESTAMP__` loads the time zone, and `#pragma once` tells equal files apart by their times."""
-        may_warn = self._mentions(number, b"_Pragma") or self._mentions(number, b"pragma", b"GCC", b"dependency")
-        if may_warn or b"TZ" in self._trace.code_variables or b"/etc/localtime" in self._trace.paths:
+        """For `#pragma GCC dependency` and `__TIMESTAMP__`. `#pragma once` tells equal files apart by their times."""
+        may_warn = self._mentions(number, b"_Pragma") or self._mentions(number, b"GCC", b"dependency")
+        if may_warn or self._may_format_time(number):
             yield from self._read[number]
         copies = defaultdict(list)
         for path, status in self._read[number].items():
-            copies[hash_version(path, status)].append(path)
+            if status.size:
+                copies[hash_version(path, status)].append(path)
         yield from (path for paths in copies.values() if len(paths) > 1 for path in paths)
+
+    def _may_format_time(self, number: int) -> bool:
+        """To do so, glibc looks for the file of the time zone."""
+        read = self._read[number]
+        return (
+            bool(self._trace.tool_variables & {b"TZ", b"TZDIR"})
+            or not any(map(_GLIBC.fullmatch, read))
+            or any(map(_TIME_ZONE.fullmatch, read))
+            or any(seen.status is None and _TIME_ZONE.fullmatch(path) for path, seen in self._trace.paths.items())
+        )
 
     def _list_sorted_matches(self, number: int) -> Iterator[bytes]:
         """As of 5.3, bash can sort the matches of a pattern by time."""

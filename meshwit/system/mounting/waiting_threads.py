@@ -95,9 +95,9 @@ def read_arguments(thread: int) -> bytes:
     return arguments if len(arguments) < _ARGUMENT_BYTES else _read_whole(thread, "cmdline")
 
 
-def read_variables(thread: int) -> list[bytes]:
-    """Those with which its program was started, as `NAME=VALUE`."""
-    return _read_whole(thread, "environ").split(b"\0")
+def read_variables(thread: int) -> dict[bytes, bytes]:
+    """Those with which its program was started."""
+    return dict(entry.partition(b"=")[::2] for entry in _read_whole(thread, "environ").split(b"\0"))
 
 
 def read_path_argument(thread: int) -> bytes:

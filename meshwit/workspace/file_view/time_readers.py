@@ -14,12 +14,13 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.python_frames import PythonStack
 from meshwit.system.mounting.status_calls import CallSite, CallSites, StatusCall, read_status_call
+from meshwit.system.mounting.waiting_threads import read_path_argument
 from meshwit.workspace.file_view.python_requests import discards_times, is_loading_module
 from meshwit.workspace.input_trace import TracedPath
 
 _OF_PYTHON: Final = re.compile(rb".*/(python[\d.]*|libpython[\d.]+so[\d.]*)")
-_ADJACENT_BYTES: Final = range(128, 145)
-"""The size of a `struct stat`."""
+_STATUS_BYTES: Final = (128, 144)
+"""The size of a `struct stat` on ARM and RISC-V, and on x86-64."""
 
 
 class TimeReaders:
@@ -28,6 +29,7 @@ class TimeReaders:
     def __init__(self) -> None:
         self._sites: dict[tuple[int, int], CallSites] = {}
         self._python_file_sites: set[CallSite] = set()
+        self._inherited_folders: dict[int, bytes] = {}
         self._last_tests: dict[int, tuple[StatusCall, TracedPath]] = {}
 
     def may_read(self, thread: int, program: int, python: PythonStack | None) -> bool:
@@ -50,25 +52,36 @@ class TimeReaders:
             self._python_file_sites.add(site)
         return site in self._python_file_sites
 
+    def note_shell_start(self, thread: int, inherited_folder: bytes) -> None:
+        """A shell begins by checking that `$PWD` is its folder, which looks like `-ef`."""
+        self._inherited_folders[thread] = inherited_folder
+
     def note_shell_test(self, thread: int, path: TracedPath) -> None:
         """Set `is_compared` if the current request of a shell completes a comparison.
 
         bash and dash cannot print a time. For `-nt`, `-ot` and `-ef`, one function fills two buffers in a row.
         """
-        last = self._last_tests.pop(thread, None)
+        last_call, last_path = self._last_tests.pop(thread, (None, TracedPath()))
         try:
-            call = read_status_call(thread)
+            if (call := read_status_call(thread)) is None or self._checks_folder(thread, call):
+                return
         except OSError:
-            path.is_compared = True
-            if last:
-                last[1].is_compared = True
+            path.is_compared = last_path.is_compared = True
             return
-        if call:
-            self._last_tests[thread] = call, path
-            if last and last[1] is not path and _share_frame(last[0], call):
-                path.is_compared = last[1].is_compared = True
+        self._last_tests[thread] = call, path
+        if call == last_call:  # a path such as `/dev/stdin` takes several requests
+            path.is_compared |= last_path.is_compared
+        elif last_call and last_path is not path and _share_frame(last_call, call):
+            path.is_compared = last_path.is_compared = True
+
+    def _checks_folder(self, thread: int, call: StatusCall) -> bool:
+        folder = b"" if call.is_by_descriptor else self._inherited_folders.pop(thread, b"")
+        return folder.startswith(b"/") and read_path_argument(thread) == folder
 
 
 def _share_frame(first: StatusCall, second: StatusCall) -> bool:
-    distance = abs(first.buffer - second.buffer)
-    return distance in _ADJACENT_BYTES or (first.stack == second.stack and distance >= _ADJACENT_BYTES.start)
+    """The stacks differ if the operands take different routes. A buffer that moved with them is one variable."""
+    distance, depth = second.buffer - first.buffer, second.stack - first.stack
+    if depth:
+        return abs(distance) in _STATUS_BYTES and distance != depth
+    return abs(distance) >= min(_STATUS_BYTES)

@@ -28,7 +28,7 @@ from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, joi
 from meshwit.workspace.file_view.time_readers import TimeReaders
 from meshwit.workspace.file_view.write_layer import refuse
 from meshwit.workspace.input_trace import (
-    CODE_VARIABLES,
+    TOOL_VARIABLES,
     TRACE_FORMAT,
     FirstWrite,
     InputTrace,
@@ -95,7 +95,7 @@ class TracingFilesystem(ViewFilesystem):
             self._grow(_PATH_BYTES + len(program.arguments))
             if program.is_python:
                 self._pythons[self._programs[program]] = {}
-            elif program.is_shell:
+            elif program.has_shell_name:
                 self._shells.add(self._programs[program])
         return self._programs[program]
 
@@ -297,7 +297,9 @@ class TracingFilesystem(ViewFilesystem):
             self._note_start(node)
         elif reads:
             traced.readers.add(program := self._identify_program())
-            self._note_variables()
+            if self.thread in self._starting:
+                self._starting.remove(self.thread)
+                self._note_variables()
             if node.content and node.mode & 0o111:
                 self._trace.script_runners.add(program)
         return super()._add_handle(node, flags)
@@ -315,13 +317,15 @@ class TracingFilesystem(ViewFilesystem):
 
     def _note_variables(self) -> None:
         """A new program has them when it opens its first file."""
-        if self.thread in self._starting:
-            self._starting.remove(self.thread)
-            try:
-                found = map(CODE_VARIABLES.match, waiting_threads.read_variables(self.thread))
-                self._trace.code_variables.update(match[1] for match in found if match)
-            except OSError:
-                self._give_up(_UNINSPECTED)
+        try:
+            variables = waiting_threads.read_variables(self.thread)
+        except OSError:
+            self._give_up(_UNINSPECTED)
+            return
+        self._trace.tool_variables.update(
+            name for name in variables if TOOL_VARIABLES.match(name + b"=" + variables[name])
+        )
+        self._times.note_shell_start(self.thread, variables.get(b"PWD", b""))
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""
