@@ -10,6 +10,7 @@ import time
 import psutil
 import pytest
 
+from meshwit.bench.fingerprint import cpu_model
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 from meshwit.workspace.file_view.block_cache import BlockCache
 from tests.file_view.user_hosts import desk_of
@@ -90,7 +91,8 @@ def test_the_server_of_a_python_call_dies(both, desk):
 @long
 def test_illegal_instruction_excludes_device():
     def prepare(desk):
-        (older := desk.base / "cpuinfo").write_text("processor: 0\nflags: fpu\n")
+        # With another model, the peer would measure its speed, and under load be too slow to get a run.
+        (older := desk.base / "cpuinfo").write_text(f"processor: 0\nmodel name: {cpu_model()}\nflags: fpu\n")
         desk.configure(desk.devices[1], replaced={"/proc/cpuinfo": str(older)})
 
     with desk_of(2, prepare=prepare) as desk:
