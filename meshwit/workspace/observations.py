@@ -34,6 +34,7 @@ class FileStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     blocks: int = 0
     rights: int = 0
     target: bytes = b""
+    accessed_ns: int | None = None
 
     @property
     def version(self) -> tuple[int, ...]:

@@ -219,3 +219,12 @@ def test_drivers_programs_and_packages_of_the_worker():
             assert shell(f"each --requires 'not home' -N0 {command} ::: 1").stdout == "from the worker\n"
         call = "meshwit.Executor(requires='not home').submit(lambda: __import__('their_module').VALUE).result()"
         assert shell(f'python -c "import meshwit; print({call})"').stdout == "7\n"
+
+
+@pytest.mark.parametrize("place", ["--here", "--requires 'not home'"])
+def test_access_times_are_the_callers(both, place):
+    both("echo 1 | tee unused used; touch -d @1600000000 *used; touch -a -d @1500000000 unused")
+    line = "stat -c %X *used; [ -N unused ]; echo $?; find . -type f -atime +30 | sort"
+    for step in (":", "cat used"):
+        both(step)
+        assert both(f"each {place} ::: '{line}'").stdout == both(line).stdout

@@ -267,6 +267,7 @@ def test_times_count_however_the_code_is_spelled(desk):
     commands = [
         *(f"{shell} -c '{test}; echo $?'" for shell in ("bash", "sh") for test in tests),
         "[[ in -nt other ]]; echo $?",
+        "[ -N in ]; echo $?",
         *(f"{PYTHON} -c '{code}' < in" for code in python),
         """perl -e '$_ = "x"; s,x,"(st" . "at q(in))[9]",ee and print'""",
         "gcc -E -P -xc in",
@@ -278,7 +279,7 @@ def test_times_count_however_the_code_is_spelled(desk):
     setup = """printf '#pragma once\\n#define J(a, b) a##b\\nJ(__TIME, STAMP__)' > in; : > linked; ln linked twin
         printf '#pragma once\\nword' | tee a.h > b.h; printf '#include "%s.h"\\n' a b > once.c
         echo '#pragma GCC /**/ dependency "a.h"' > depends.c; touch -d @1600000000 in *.[ch]"""
-    check_edit_shows(desk, "spelled", commands, setup, "touch -d @4000000000 in a.h; rm twin; cp -p linked twin")
+    check_edit_shows(desk, "spelled", commands, setup, "touch -m -d @4000000000 in a.h; rm twin; cp -p linked twin")
 
 
 @long

@@ -1,7 +1,7 @@
 """Decides which times, variables and listed names the programs of a run can have used.
 
-All of them count, except where the trace, a plain command or a standard tool rules that out. No script is searched for
-what it might do, since it can compute its code.
+All of them count, except where the trace, a plain command or a standard tool rules that out. The text of a script
+rules nothing out, since it can compute its code.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class RunPrograms:
     def uses_times(self, path: bytes, seen: TracedPath) -> bool:
         """Whether those of a path count."""
         readers = set(seen.time_readers)
-        if seen.status and stat.S_ISREG(seen.status.mode) and not (seen.write or seen.is_read):
+        if _is_file(seen) and not (seen.write or seen.is_read):
             readers.update(set(seen.lookups) - set(seen.examiners))  # statx can skip its request
         use = max((self._time_uses[number] for number in readers), default=TimeUse.NONE)
         is_possible = use is TimeUse.POSSIBLE and IgnoredInput.TIMES not in self._ignored and path != _CLOCK
@@ -123,7 +123,11 @@ class RunPrograms:
         """The paths whose times matter to a tool that otherwise ignores them."""
         if self.traits[number].is_preprocessor:
             yield from self._list_timed_sources(number)
-        elif self.traits[number].is_shell and not self._commands[number]:
+        elif self.traits[number].is_shell and self._mentions(number, b" -N "):  # it compares with the access time
+            yield from (
+                path for path, seen in self._trace.paths.items() if _is_file(seen) and seen.examiners.get(number)
+            )
+        if self.traits[number].is_shell and not self._commands[number]:
             yield from self._list_sorted_matches(number)
 
     def _list_timed_sources(self, number: int) -> Iterator[bytes]:
@@ -154,8 +158,7 @@ class RunPrograms:
         status = self._trace.paths.get(binary, TracedPath()).status
         if folders and (status is None or _contains(binary, status, (b"GLOBSORT",))):
             for path, seen in self._trace.paths.items():
-                is_file = seen.status and stat.S_ISREG(seen.status.mode)
-                if seen.examiners.get(number) and (is_file or path.startswith(folders)):
+                if seen.examiners.get(number) and (_is_file(seen) or path.startswith(folders)):
                     yield path
 
     def _mentions(self, number: int, *words: bytes) -> bool:
@@ -165,6 +168,10 @@ class RunPrograms:
             not path.startswith(b"/usr/") and b"\0" not in _read_head(path, status) and _contains(path, status, words)
             for path, status in self._read[number].items()
         )
+
+
+def _is_file(seen: TracedPath) -> bool:
+    return seen.status is not None and stat.S_ISREG(seen.status.mode)
 
 
 def _is_binary(path: bytes, status: FileStatus) -> bool:

@@ -48,6 +48,7 @@ class NodeAttributes(NamedTuple):
     size: int
     blocks: int
     names: int
+    accessed_ns: int
     modified_ns: int
     changed_ns: int
     is_watched: bool = False
@@ -202,9 +203,10 @@ class FuseConnection:
             return
 
     def _pack_attributes(self, node: NodeAttributes) -> bytes:
+        accessed_s, accessed_ns = divmod(node.accessed_ns, 10**9)
         modified_s, modified_ns = divmod(node.modified_ns, 10**9)
         changed_s, changed_ns = divmod(node.changed_ns, 10**9)
-        times = modified_s, modified_s, changed_s, modified_ns, modified_ns, changed_ns
+        times = accessed_s, modified_s, changed_s, accessed_ns, modified_ns, changed_ns
         return _ATTRIBUTES.pack(node.inode, node.size, node.blocks, *times, node.mode, node.names, *self._owner)
 
     def _pack_entry(self, node: NodeAttributes) -> bytes:

@@ -80,6 +80,7 @@ class CallerFiles:
             blocks=found.st_blocks,
             rights=IS_OWN if is_link else self._find_rights(path, found),
             target=target,
+            accessed_ns=found.st_atime_ns,
         )
 
     def _find_rights(self, path: bytes, found: os.stat_result) -> int:

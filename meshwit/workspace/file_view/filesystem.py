@@ -252,6 +252,7 @@ class ViewFilesystem:
             names = 1 if node.is_folder and node.children else status.names + node.links - 1
         if status is not None:
             inode ^= self._disks.setdefault(status.disk, len(self._disks)) << 52
+        accessed_ns = status.accessed_ns if status and not node.has_new_attributes else None
         return NodeAttributes(
             node=node.number,
             inode=inode or 1,
@@ -259,6 +260,7 @@ class ViewFilesystem:
             size=node.size,
             blocks=blocks,
             names=names,
+            accessed_ns=node.modified_ns if accessed_ns is None else accessed_ns,
             modified_ns=node.modified_ns,
             changed_ns=changed_ns,
             is_watched=is_watched,

@@ -126,6 +126,8 @@ class WriteLayer:
             if node is not None:
                 node.is_retired = not node.is_folder
             node = self._unchanged[path] = ViewNode(next(self._numbers), status, path)
+        else:
+            node.status = status  # the access time is no part of the version
         node.is_system = is_system and (self.rules.is_root or not status.rights & MAY_WRITE)
         node.is_mounted = path in self._above_mounts or path in self.rules.mount_points
         return node
