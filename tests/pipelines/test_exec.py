@@ -18,7 +18,8 @@ LINES = {
     "words": """$X printf '[%s]' 'a b' '' '$HOME' '*' {} -v "it's" $'\\xff'""",
     "status": "$X sh -c 'echo out; echo err >&2; echo kept >f; exit 3'; echo $?; cat f",
     "state": "mkdir d; cd d; umask 027; A=1 $X sh -c 'echo $A >f'; A=2 $X printenv A; cat f; ls -l f | cut -c-10",
-    "missing": "$X no-such-program 2>/dev/null; echo $?; touch f; $X ./f 2>/dev/null; echo $?",
+    # Unlike a shell, `env` exits with 126 if a folder in PATH is unreadable.
+    "missing": "PATH=${PATH%%:*}:/usr/bin:/bin; touch f; for p in no-such ./f; do $X $p 2>/dev/null; echo $?; done",
     "order": "$X sh -c 'echo 1; echo 2 >&2; echo 3; echo 4 >/dev/stderr' 2>&1 | cat",
     "piped": "seq 3 | $X sort -r; seq 1500000 | $X cat | cksum; (sleep 1; echo late) | $X cat",
     "reopened": "seq 3 | { sleep 0.2; $X sh -c 'read n; cat /dev/stdin'; }; seq 3 >f; $X test -f /dev/stdin <f",

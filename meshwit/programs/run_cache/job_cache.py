@@ -167,7 +167,6 @@ def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
         return "has local paths, whose use is not seen"
     if reply.inputs is None or reply.observations is None or reply.observations.fault:
         return f"was not traced on {reply.device}"
-    is_current = reply.inputs.format == TRACE_FORMAT
-    return reply.inputs.obstacle or (
-        "" if is_current else f"ran on {reply.device}, which has another version of meshwit"
-    )
+    if reply.inputs.obstacle or reply.inputs.format == TRACE_FORMAT:
+        return reply.inputs.obstacle
+    return f"ran on {reply.device}, which has another version of meshwit"

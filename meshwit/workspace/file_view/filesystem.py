@@ -407,7 +407,6 @@ class ViewFilesystem:
         node.handles += 1
         node.writers += access != os.O_RDONLY
         self._files[handle := next(self._handles)] = _FileHandle(node, access != os.O_RDONLY, appends)
-        # Through the cache, the kernel would read the end of the file, and write it back with the addition.
         return OpenedFile(handle, is_direct=appends)
 
     def read(self, node: int, offset: int, size: int) -> bytes:

@@ -244,18 +244,16 @@ class TracingFilesystem(ViewFilesystem):
             self._trace.sought_modules.add(module)
         elif not self._trace.obstacle:
             traced.examiners[program] = is_named or traced.examiners.get(program, False)
-            self._note_times(traced, program)
+            self._note_times(traced, program, stack)
             if found.is_folder:
                 self._note_bytecode(found.name)
         return super().examine(node)
 
-    def _note_times(self, traced: TracedPath, program: int) -> None:
+    def _note_times(self, traced: TracedPath, program: int, stack: PythonStack | None) -> None:
         if program in self._shells:
             self._times.note_shell_test(self.thread, traced)
             traced.time_readers.add(program)
-        elif program not in traced.time_readers and self._times.may_read(
-            self.thread, program, self._find_stack(program)
-        ):
+        elif program not in traced.time_readers and self._times.may_read(self.thread, program, stack):
             traced.time_readers.add(program)
 
     def _note_bytecode(self, path: bytes) -> None:
