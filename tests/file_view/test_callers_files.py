@@ -228,3 +228,7 @@ def test_access_times_are_the_callers(both, place):
     for step in (":", "cat used"):
         both(step)
         assert both(f"each {place} ::: '{line}'").stdout == both(line).stdout
+
+
+def test_a_run_sets_an_access_time(both):
+    assert both("touch file; each touch -a -d @1234 ::: file; stat -c %X file").stdout == "1234\n"

@@ -336,6 +336,17 @@ def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
 
 
 @long
+@pytest.mark.skipif(not shutil.which("ffprobe"), reason="needs ffmpeg")
+def test_ffmpeg_depends_on_times_only_if_it_asks_for_them(shell):
+    shell("ffmpeg -f lavfi -i color -frames 1 1.png")
+    probe = "ffprobe -v error -show_entries packet=pts -of csv -ts_from_file {} %d.png"
+    for second in (1000, 2000):
+        done = shell(f"touch -d @{second} 1.png; each --here -k {probe} ::: 0 1")
+        assert done.stdout.split() == ["packet,0", f"packet,{second}"]
+    assert "1 on cache" in done.stderr
+
+
+@long
 def test_bytecode_that_a_run_makes_on_purpose_is_restored(shell):
     (shell.folder / "main.py").write_text('__import__("py_" "compile").compile("words.py")')
     done = shell("touch words.py; for n in 1 2; do each --here python ::: main.py; rm -r __pycache__ || exit; done")

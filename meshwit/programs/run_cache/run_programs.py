@@ -114,20 +114,19 @@ class RunPrograms:
         return use is TimeUse.EVIDENT or is_possible or seen.is_compared or path in self._timed
 
     def _find_time_use(self, number: int) -> TimeUse:
-        traits = self.traits[number]
-        if traits.is_media_tool and self._mentions(number, b"ts_from_file"):
-            return TimeUse.EVIDENT
-        return max(traits.time_use, TimeUse.POSSIBLE if number in self._extended else TimeUse.NONE)
+        return max(self.traits[number].time_use, TimeUse.POSSIBLE if number in self._extended else TimeUse.NONE)
 
     def _list_timed(self, number: int) -> Iterator[bytes]:
-        """The paths whose times matter to a tool that otherwise ignores them."""
-        if self.traits[number].is_preprocessor:
+        """The paths whose times matter to a tool that otherwise ignores them.
+
+        ffmpeg examines a file by name for `-ts_from_file`. A shell's `-N` compares two times of one file.
+        """
+        traits, paths = self.traits[number], self._trace.paths
+        if traits.is_preprocessor:
             yield from self._list_timed_sources(number)
-        elif self.traits[number].is_shell and self._mentions(number, b" -N "):  # it compares with the access time
-            yield from (
-                path for path, seen in self._trace.paths.items() if _is_file(seen) and seen.examiners.get(number)
-            )
-        if self.traits[number].is_shell and not self._commands[number]:
+        if traits.is_media_tool or (traits.is_shell and self._mentions(number, b" -N ")):
+            yield from (path for path, seen in paths.items() if _is_file(seen) and seen.examiners.get(number))
+        if traits.is_shell and not self._commands[number]:
             yield from self._list_sorted_matches(number)
 
     def _list_timed_sources(self, number: int) -> Iterator[bytes]:

@@ -28,7 +28,7 @@ _FEATURES: Final = _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _PARALLEL_DIROP
 """The writeback cache would make small writes faster. But with it the kernel owns a file's time, and appends, which
 bypass the cache, would leave that unchanged."""
 _DIRECT_IO, _KEEP_CACHE = 1, 2
-_SET_MODE, _SET_SIZE, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 5, 1 << 8
+_SET_MODE, _SET_SIZE, _SET_ATIME, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 4, 1 << 5, 1 << 8
 _INVALIDATE_INODE, _INVALIDATE_ENTRY = 2, 3
 _REQUEST: Final = struct.Struct("<IIQQ8xI4x")
 _REPLY: Final = struct.Struct("<IiQ")
@@ -76,6 +76,7 @@ class FuseFilesystem(Protocol):
     def forget(self, node: int, lookups: int) -> None: ...
     def examine(self, node: int) -> NodeAttributes: ...
     def check_access(self, node: int, mask: int) -> None: ...
+    def set_access_time(self, node: int) -> None: ...
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes: ...
     def read_link(self, node: int) -> bytes: ...
     def make(self, folder: int, name: bytes, mode: int, target: bytes = b"") -> NodeAttributes: ...
@@ -231,6 +232,8 @@ class FuseConnection:
 
     def _set_attributes(self, node: int, body: memoryview) -> bytes:
         valid, size, modified_s, modified_ns, mode = struct.unpack_from("<I12xQ16xq12xI4xI", body)
+        if valid & _SET_ATIME and not valid & _SET_MTIME:
+            self._files.set_access_time(node)
         modified_ns = time.time_ns() if valid & _SET_MTIME_NOW else modified_s * 10**9 + modified_ns
         changed = self._files.change(
             node,

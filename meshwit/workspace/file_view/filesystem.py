@@ -316,6 +316,11 @@ class ViewFilesystem:
             self._on_complete(None)
         return self._describe(found, is_watched=False)
 
+    def set_access_time(self, node: int) -> None:
+        """See `FuseFilesystem`. A change carries only the modification time."""
+        path = self._layer.locate(self._nodes[node])
+        raise ViewFaultError(ViewFaultKind.SPECIAL, f"set the access time of {display_path(path)}")
+
     def _check_attributes(self, node: ViewNode, sufficient: int) -> None:
         if not (rights := self._rights(node)) & sufficient:
             raise refuse(errno.EPERM)
