@@ -76,10 +76,8 @@ class ProgramTraits:
         self._is_login = program.arguments.startswith(b"-")
         is_installed = above.startswith((b"/usr/", b"/bin", b"/nix/store/")) or b"conda" in above or b"/envs/" in above
         self.name = name if is_installed and above != folder else b""
-        self.is_shell, self.is_compiler = (
-            bool(self.name) and program.has_shell_name,
-            bool(_TOOLCHAIN.fullmatch(self.name)),
-        )
+        self.is_shell = bool(self.name) and program.has_shell_name
+        self.is_compiler = bool(_TOOLCHAIN.fullmatch(self.name))
         self.is_preprocessor = self.name in (b"cc1", b"cc1plus", b"f951")
         self.is_awk, self.is_media_tool = self.name in (b"awk", b"gawk", b"mawk"), self.name in (b"ffmpeg", b"ffprobe")
         self.is_text_tool = bool(_TEXT_TOOL.fullmatch(self.name))

@@ -62,11 +62,13 @@ class RunPrograms:
     def _parse_command(self, number: int) -> PlainCommand | None:
         """All that a shell has run, if that is plain. bash runs a script without `#!` under its own arguments."""
         traits = self.traits[number]
+        if traits.shell_command is None or self._trace.tool_variables & _CHANGES_SHELL:
+            return None
         has_scripts = number in self._trace.script_runners or any(
             path.endswith(b"bashrc") or (status.mode & 0o111 and not _LIBRARY.fullmatch(path))
             for path, status in self._read[number].items()
         )
-        if has_scripts or self._trace.tool_variables & _CHANGES_SHELL or traits.shell_command is None:
+        if has_scripts:
             return None
         command = parse_plain(traits.shell_command)
         if command and any(map(self._adds_code, command.words)):

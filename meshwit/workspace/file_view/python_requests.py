@@ -47,10 +47,8 @@ def discards_times(stack: PythonStack) -> bool:
 
 def name_sought_module(stack: PythonStack) -> bytes | None:
     """If a thread examines a folder to find a module there, the last part of its name, or `ANY_MODULE`."""
-    if [_name_function(frame) for frame in stack.read_top(_is_requester)] != [
-        b"importlib._path_stat",
-        b"importlib.find_spec",
-    ]:
+    names = list(map(_name_function, stack.read_top(_is_requester)))
+    if names != [b"importlib._path_stat", b"importlib.find_spec"]:
         return None
     return (stack.read_method_argument(1) or ANY_MODULE).rpartition(b".")[2]
 
