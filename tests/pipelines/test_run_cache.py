@@ -268,6 +268,7 @@ def test_times_count_however_the_code_is_spelled(desk):
         *(f"{shell} -c '{test}; echo $?'" for shell in ("bash", "sh") for test in tests),
         "[[ in -nt other ]]; echo $?",
         "[ -N in ]; echo $?",
+        "[ -N early ]; echo $?",
         *(f"{PYTHON} -c '{code}' < in" for code in python),
         """perl -e '$_ = "x"; s,x,"(st" . "at q(in))[9]",ee and print'""",
         "gcc -E -P -xc in",
@@ -275,11 +276,16 @@ def test_times_count_however_the_code_is_spelled(desk):
         *(f"TZ={zone} gcc -E -P -xc in" for zone in ("UTC", "ABC-1", ":")),
         "gcc -E -P once.c",
         "gcc -E -P depends.c 2>&1",
+        "gcc -E -P pasted.c 2>&1",
     ]
     setup = """printf '#pragma once\\n#define J(a, b) a##b\\nJ(__TIME, STAMP__)' > in; : > linked; ln linked twin
         printf '#pragma once\\nword' | tee a.h > b.h; printf '#include "%s.h"\\n' a b > once.c
+        printf '#define %s\\n' 'J(a, b) a##b' 'S(a) J(_Pra, gma)(#a)' 'P(a) S(a)' 'Q(a) P(J(G, CC) a)' > p.h
+        printf '#include "p.h"\\nQ(J(depend, ency) "a.h")' > pasted.c
         echo '#pragma GCC /**/ dependency "a.h"' > depends.c; touch -d @1600000000 in *.[ch]"""
-    check_edit_shows(desk, "spelled", commands, setup, "touch -m -d @4000000000 in a.h; rm twin; cp -p linked twin")
+    check_edit_shows(
+        desk, "spelled", commands, setup, "touch -m -d @4000000000 in a.h early; rm twin; cp -p linked twin"
+    )
 
 
 @long

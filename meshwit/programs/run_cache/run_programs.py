@@ -30,14 +30,15 @@ _TIME_ZONE: Final = re.compile(rb".*/(localtime|zoneinfo(/.*)?)")
 _EVALUATED_VARIABLES: Final = (b"BASH", b"GLOBSORT", b"HISTCMD", b"OPTIND", b"RANDOM", b"SECONDS", b"SRANDOM")
 _CLOCK: Final = b"/tmp"
 """Its time is that of the last temporary file of any program, including meshwit."""
-_LINE_SPLICE: Final = re.compile(rb"\\[ \t\r]*\n")
+_DEPENDENCY_PRAGMA: Final = b"GCC dependency"
+_LINE_SPLICE: Final = re.compile(rb"(?:\\|\?\?/)[ \t\r]*\n")
 
 
 class RunPrograms:
     """Of a run in a `folder`. Programs are positions in `traits`. Raises as `read_version`."""
 
     def __init__(self, trace: InputTrace, folder: bytes, variables: Mapping[bytes, bytes]) -> None:
-        self._trace, self._ignored = trace, parse_ignored(variables)
+        self._trace, self._folder, self._ignored = trace, folder, parse_ignored(variables)
         self.traits = [ProgramTraits(program, folder) for program in trace.programs]
         self._read: list[dict[bytes, FileStatus]] = [{} for _ in self.traits]
         for path, seen in trace.paths.items():
@@ -126,14 +127,17 @@ class RunPrograms:
         traits, paths = self.traits[number], self._trace.paths
         if traits.is_preprocessor:
             yield from self._list_timed_sources(number)
-        if traits.is_media_tool or (traits.is_shell and self._mentions(number, b" -N ")):
+        if traits.is_media_tool:
             yield from (path for path, seen in paths.items() if _is_file(seen) and seen.examiners.get(number))
+        if traits.is_shell and self._mentions(number, b" -N "):
+            tested = (path for path, seen in paths.items() if seen.examiners.get(number))
+            yield from (path for path in tested if not self._folder.startswith(path + b"/"))  # bash checks its parents
         if traits.is_shell and not self._commands[number]:
             yield from self._list_sorted_matches(number)
 
     def _list_timed_sources(self, number: int) -> Iterator[bytes]:
         """For `#pragma GCC dependency` and `__TIMESTAMP__`. `#pragma once` tells equal files apart by their times."""
-        may_warn = self._mentions(number, b"_Pragma") or self._mentions(number, b"GCC", b"dependency")
+        may_warn = self._mentions(number, b"_Pragma") or self._may_have_dependency_pragma(number)
         if may_warn or self._may_format_time(number):
             yield from self._read[number]
         copies = defaultdict(list)
@@ -157,18 +161,28 @@ class RunPrograms:
         folders = tuple(posixpath.join(one.path, b"") for one in self._trace.listings if one.program == number)
         binary = self.traits[number].executable
         status = self._trace.paths.get(binary, TracedPath()).status
-        if folders and (status is None or _contains(binary, status, (b"GLOBSORT",))):
+        if folders and (status is None or _contains(binary, status, b"GLOBSORT")):
             for path, seen in self._trace.paths.items():
                 if seen.examiners.get(number) and (_is_file(seen) or path.startswith(folders)):
                     yield path
 
-    def _mentions(self, number: int, *words: bytes) -> bool:
-        """Whether all are in the arguments of a program, or in one text outside `/usr` that it has read."""
-        arguments = b" ".join(self.traits[number].arguments)
-        return all(word in arguments for word in words) or any(
-            not path.startswith(b"/usr/") and b"\0" not in _read_head(path, status) and _contains(path, status, words)
+    def _may_have_dependency_pragma(self, number: int) -> bool:
+        """Macros can join tokens from several files, but cannot split one."""
+        texts = self._list_own_texts(number)
+        pieces = _find_pragma_pieces(b" ".join(self.traits[number].arguments))
+        joined = b"(%s)+" % b"|".join(pieces.union(*map(_read_pragma_pieces, texts, texts.values())))
+        return all(re.fullmatch(joined, word) for word in _DEPENDENCY_PRAGMA.split())
+
+    def _mentions(self, number: int, word: bytes) -> bool:
+        texts = self._list_own_texts(number).items()
+        return word in b" ".join(self.traits[number].arguments) or any(_contains(*text, word) for text in texts)
+
+    def _list_own_texts(self, number: int) -> dict[bytes, FileStatus]:
+        return {
+            path: status
             for path, status in self._read[number].items()
-        )
+            if not path.startswith(b"/usr/") and b"\0" not in _read_head(path, status)
+        }
 
 
 def _is_file(seen: TracedPath) -> bool:
@@ -185,8 +199,18 @@ def _read_head(path: bytes, status: FileStatus) -> bytes:
 
 
 @lru_cache(10_000)
-def _contains(path: bytes, status: FileStatus, words: tuple[bytes, ...]) -> bool:
-    if status.size > _SEARCHED_BYTES_MAX:
-        return True
-    content = _LINE_SPLICE.sub(b"", read_version(path, status, status.size))
-    return all(word in content for word in words)
+def _contains(path: bytes, status: FileStatus, word: bytes) -> bool:
+    return status.size > _SEARCHED_BYTES_MAX or word in _read_code(path, status)
+
+
+@lru_cache(10_000)
+def _read_pragma_pieces(path: bytes, status: FileStatus) -> frozenset[bytes]:
+    return _find_pragma_pieces(_DEPENDENCY_PRAGMA if status.size > _SEARCHED_BYTES_MAX else _read_code(path, status))
+
+
+def _find_pragma_pieces(code: bytes) -> frozenset[bytes]:
+    return frozenset(token for token in set(re.findall(rb"\w+", code)) if token in _DEPENDENCY_PRAGMA)
+
+
+def _read_code(path: bytes, status: FileStatus) -> bytes:
+    return _LINE_SPLICE.sub(b"", read_version(path, status, status.size))
