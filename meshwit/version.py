@@ -3,4 +3,4 @@
 Released peers share work only with 0.1.x (see `plugins.packages.are_compatible`), so only the last number may rise.
 """
 
-__version__ = "0.1.2"
+__version__ = "0.1.3"
