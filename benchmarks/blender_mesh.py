@@ -97,7 +97,7 @@ def _emulate(device: Device, speed: float, log: Path) -> None:
     for reported in known.iterdir():  # what the wrapped Blender said; to ask it four times at once takes long
         answer = json.loads(reported.read_bytes())[installed_blenders()[0].command[-1]][1]
         status = wrapper.stat()
-        own = device.folder / "cache" / "meshwit" / "programs" / reported.name
+        own = device.cache / "programs" / reported.name
         own.parent.mkdir(parents=True, exist_ok=True)
         own.write_text(json.dumps({str(wrapper): [[status.st_size, status.st_mtime_ns], answer]}))
     measured = Measured(
@@ -111,7 +111,7 @@ def _emulate(device: Device, speed: float, log: Path) -> None:
         took_s=1.0,
     )
     history: History = {hardware().fingerprint: [measured]}
-    (device.folder / "cache" / "meshwit" / "bench" / "scores.json").write_bytes(msgspec.json.encode(history))
+    (device.cache / "bench" / "scores.json").write_bytes(msgspec.json.encode(history))
 
 
 def _best_s() -> float:

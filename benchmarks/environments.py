@@ -18,6 +18,7 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.ratio import Verdict, at_most, main
+from tests.accounts import COPIES
 from tests.environments.packages import uv
 from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
@@ -55,7 +56,10 @@ def first_result(options: argparse.Namespace) -> list[Verdict]:
         made[1].variables["PATH"] = f"{Path(sys.executable).resolve().parent}:{os.environ['PATH']}"
 
     ratios, added = [], []
-    with tempfile.TemporaryDirectory() as name, own_devices(2, Path(name), "--slots", "1", prepare=prepare) as made:
+    with (
+        tempfile.TemporaryDirectory() as name,
+        own_devices(2, Path(name), "--slots", "1", prepare=prepare, variables=COPIES) as made,
+    ):
         shell = Shell(Path(name, "work"), made[0])
         for _ in range(options.rounds):
             (shell.folder / "p.py").write_text(PROGRAM)
@@ -65,7 +69,7 @@ def first_result(options: argparse.Namespace) -> list[Verdict]:
             ratios.append(first / plain)
             added.append(second - matching)
             for pattern in ("environments", "blobs/??"):
-                for path in list(Path(name).glob(f"d?/cache/meshwit/{pattern}")):
+                for path in list(Path(name).glob(f"d?/user/.cache/meshwit/{pattern}")):
                     shutil.rmtree(path)
     return [
         at_most("first result, relative to uv and an import", 1.5, median(ratios), "x"),

@@ -16,10 +16,10 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
-from meshwit.workspace.file_view.availability import RECALL_VARIABLE
-from tests.file_view.user_hosts import Desk, adopt, desk_of
+from tests.file_view.user_hosts import Desk, desk_of
 from tests.mesh.devices import ROOT, Device, wait_for
 from tests.natlab import Natlab
+from tests.programs.hosts import adopt
 from tests.released.releases import FOLDER, Release, environment
 
 MBIT, ROUND_TRIP_MS = 100, 20
@@ -142,12 +142,11 @@ def distant_desk():
 
 def slow_link(options: argparse.Namespace) -> list[Verdict]:
     with distant_desk() as (lab, desk):
-        del desk.caller.variables[RECALL_VARIABLE]
         shell, worker = desk.shell("work"), desk.devices[1]
 
         def make_bare():
             worker.stop()
-            shutil.rmtree(worker.folder / "cache" / "meshwit" / "blocks", ignore_errors=True)
+            shutil.rmtree(worker.cache / "blocks", ignore_errors=True)
             wait_for(lambda: "d1" not in desk.caller.alive(), "it leaves")
             worker.up("--slots", "1")
             wait_for(lambda: desk.caller.peers()["d1"]["route"] and "d0" in worker.alive(), "it is back", *desk.devices)

@@ -22,8 +22,9 @@ from pathlib import Path
 import psutil
 
 from benchmarks.ratio import Verdict, at_most, main, measure, report
+from tests.accounts import COPIES, PATH
 from tests.mesh.devices import ROOT, Device, devices, wait_for
-from tests.programs.hosts import FILE_MEANS, PATH, Shell
+from tests.programs.hosts import Shell
 from tests.released.releases import FOLDER, Release, environment
 
 PEERS, IDLE_PEERS = 100, 48
@@ -51,7 +52,7 @@ def start_mesh(count: int, *options: str, code: Path = ROOT) -> Iterator[list[De
     with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (lab, made):
         (work := Path(base, "work")).mkdir()
         for device in made:
-            device.variables |= environment(code) | FILE_MEANS | {"PATH": PATH}
+            device.variables |= environment(code) | COPIES | {"PATH": PATH}
             lab.block_multicast(device.host.index)
         made[0].up("--new", "--slots", "1")
         made[0].wait_until_up()

@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.ratio import Verdict, at_least, at_most, main, measure, measure_latencies, report, row_of
+from tests.accounts import COPIES, NO_RECALL
 from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
 from tests.released.releases import FOLDER, Release, environment
@@ -42,13 +43,13 @@ def emulated_hosts(speeds, seconds, *, has_views=False):
 
     with (
         tempfile.TemporaryDirectory() as name,
-        own_devices(len(speeds), Path(name), "--slots", "1", prepare=set_speeds) as made,
+        own_devices(len(speeds), Path(name), "--slots", "1", prepare=set_speeds, variables=COPIES | NO_RECALL) as made,
     ):
         yield made, Shell(Path(name, "work"), made[0])
 
 
 def short_runs(options: argparse.Namespace) -> list[Verdict]:
-    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name)) as made:
+    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name), variables=COPIES | NO_RECALL) as made:
         shell = Shell(Path(name, "work"), made[0])
         tools = "parallel", "meshwit each", "meshwit each --here"
         contestants = {tool: partial(shell, f"seq 2000 | {tool} true") for tool in tools}
@@ -63,8 +64,11 @@ def one_run(options: argparse.Namespace) -> list[Verdict]:
     def use_views(made):
         made[0].variables["MESHWIT_FILE_VIEW"] = "on"
 
-    with tempfile.TemporaryDirectory() as name, own_devices(1, Path(name), prepare=use_views) as made:
-        alone, with_peer = Shell(Path(name, "work")), Shell(Path(name, "work"), made[0])
+    with (
+        tempfile.TemporaryDirectory() as name,
+        own_devices(1, Path(name), prepare=use_views, variables=COPIES | NO_RECALL) as made,
+    ):
+        alone, with_peer = Shell(Path(name, "work"), variables=COPIES), Shell(Path(name, "work"), made[0])
         line = "MESHWIT_FILE_VIEW=on meshwit each true ::: 1"
         commands = {"without a peer": partial(alone, line), "with a peer": partial(with_peer, line)}
         contestants = {"parallel": partial(alone, "parallel true ::: 1"), **commands}
@@ -138,7 +142,9 @@ def ffmpeg_example(options: argparse.Namespace) -> list[Verdict]:
                     device.variables |= environment(code)
 
             (folder / name).mkdir()
-            made = stack.enter_context(own_devices(3, folder / name, "--slots", "1", prepare=use_code))
+            made = stack.enter_context(
+                own_devices(3, folder / name, "--slots", "1", prepare=use_code, variables=COPIES | NO_RECALL)
+            )
             shell = Shell(folder / name / "work", made[0])
             for number in range(CLIPS):
                 source = f"testsrc2=d=2:s=640x360,noise=alls=10:allf=t:all_seed={number}"

@@ -17,6 +17,7 @@ from PIL import Image
 
 from benchmarks.ratio import Verdict, at_most, main, measure, report, row_of
 from benchmarks.two_hosts import received_bytes
+from tests.accounts import COPIES
 from tests.mesh.devices import ROOT
 from tests.programs.hosts import Shell, own_devices
 
@@ -34,7 +35,7 @@ print(sum(meshwit.map(measure, range({FILES}))))
 
 
 def image_files(_: argparse.Namespace) -> list[Verdict]:
-    with tempfile.TemporaryDirectory() as name, own_devices(2, Path(name), "--slots", "1") as made:
+    with tempfile.TemporaryDirectory() as name, own_devices(2, Path(name), "--slots", "1", variables=COPIES) as made:
         shell = Shell(Path(name, "work"), made[0])
         (images := shell.folder / "img").mkdir()
         for number in range(FILES):
@@ -49,7 +50,7 @@ def image_files(_: argparse.Namespace) -> list[Verdict]:
 def training(options: argparse.Namespace) -> list[Verdict]:
     if not find_spec("torch"):
         return []
-    with tempfile.TemporaryDirectory() as name, own_devices(2, Path(name), "--slots", "1") as made:
+    with tempfile.TemporaryDirectory() as name, own_devices(2, Path(name), "--slots", "1", variables=COPIES) as made:
         shells, weights = [Shell(Path(name, "work"), each) for each in made], set()
         shutil.copy(ROOT / "examples" / "training" / "ddp.py", shells[0].folder)
         torchrun = "GLOO_SOCKET_IFNAME=eth0 OMP_NUM_THREADS=1 python -m torch.distributed.run"

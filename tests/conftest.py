@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import compileall
 import faulthandler
 import gc
 import os
@@ -17,6 +18,8 @@ from types import FunctionType
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+from tests import accounts
 
 pytest_plugins = ["tests.portability"]
 
@@ -66,6 +69,19 @@ def pytest_collection_finish() -> None:
     gc.freeze()  # otherwise every full collection visits all test modules and their libraries
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _ordinary_users(tmp_path_factory: pytest.TempPathFactory) -> None:
+    accounts.temporary_folders.append(tmp_path_factory.getbasetemp())
+    if not accounts.find_obstacle():
+        compileall.compile_dir(accounts.ROOT / "meshwit", quiet=2)  # they cannot write bytecode there
+
+
+@pytest.fixture
+def overrides() -> dict[str, str]:
+    """Return the variables that shells get: none, unless a decorator from `tests.accounts` replaces this fixture."""
+    return {}
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _loaded_module(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
@@ -90,6 +106,9 @@ def pytest_runtest_logfinish() -> None:
 
 def pytest_sessionstart() -> None:
     """Processes that tests start end by signals, whatever shell started the tests, and do without Blender."""
+    for name in list(os.environ):
+        if name.startswith("MESHWIT_") and not name.startswith("MESHWIT_TEST_"):
+            del os.environ[name]  # the developer's own settings
     os.environ["MESHWIT_BLENDER"] = ""  # each new device would start it once, to ask for its version
     for bus in ("SYSTEM", "SESSION"):  # busy peers would ask the desktop to stay awake
         os.environ[f"DBUS_{bus}_BUS_ADDRESS"] = f"unix:path={os.devnull}"

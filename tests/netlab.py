@@ -92,9 +92,8 @@ class Host:
         self.multicast_blocked = False
 
     def popen(self, args: Sequence[str], env: Mapping[str, str] | None = None, **kw: Any) -> subprocess.Popen[Any]:
-        """Start a command on this host; its pid is the command's own. `env` is added to the test's environment."""
-        environment = {**os.environ, **(env or {})}
-        process = subprocess.Popen(["ip", "netns", "exec", self.name, *args], env=environment, **kw)
+        """Start a command on this host; its pid is the command's own. It runs as root."""
+        process = subprocess.Popen(["ip", "netns", "exec", self.name, *args], env=env, **kw)
         self.processes.append(process)
         return process
 
@@ -160,6 +159,13 @@ class Host:
                 if stream is not None:
                     with contextlib.suppress(OSError):
                         stream.close()
+
+
+class ThisMachine:
+    """Takes the place of a host for a single device without a peer, which needs no network and therefore no root."""
+
+    index = 0
+    popen = staticmethod(subprocess.Popen)
 
 
 class Netlab:

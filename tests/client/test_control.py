@@ -67,7 +67,7 @@ def test_api_matches_commands(tmp_path):
     with Netlab(1) as lab:
         device = Device(lab.host(0), tmp_path / "d0", "desk")
         try:
-            process = device.host.popen(
+            process = device.popen(
                 [sys.executable, "-c", PROGRAM],
                 env=device.environment,
                 cwd=tmp_path,

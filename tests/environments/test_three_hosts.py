@@ -15,8 +15,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.accounts import COPIES
 from tests.environments.packages import FOREIGN, install, install_from_folder, layered_python, publish
-from tests.mesh.devices import wait_for
+from tests.mesh.devices import label_devices, wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
 
@@ -28,7 +29,7 @@ pool = meshwit.Executor()
 def on(name, *call):
     return pool.options(requires=f'peer == "{name}"').submit(*call).result(200)
 def place():
-    return os.environ["MESHWIT_HOME"].split("/")[-2]
+    return os.environ["MESHWIT_TEST_DEVICE"]
 """
 
 
@@ -36,9 +37,10 @@ def place():
 def lab(tmp_path_factory):
     require_netlab()
     folder = tmp_path_factory.mktemp("hosts")
-    lab = SimpleNamespace(index=folder / "index", disk=folder / "d2/cache/meshwit/environments")
+    lab = SimpleNamespace(index=folder / "index", disk=folder / "d2/user/.cache/meshwit/environments")
 
     def prepare(made):
+        label_devices(made)
         made[1].python, lab.packages = layered_python(made[1].folder / "venv")
         install(lab.packages, "units", "1.0", code="FACTOR = 1")
         install(lab.packages, "driver", "7.0")
@@ -51,7 +53,7 @@ def lab(tmp_path_factory):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m", "none", lab.disk], check=True)
 
     try:
-        with own_devices(3, folder, "--slots", "2", prepare=prepare) as lab.devices:
+        with own_devices(3, folder, "--slots", "2", prepare=prepare, variables=COPIES) as lab.devices:
             lab.shell = Shell(folder / "work", lab.devices[0])
             yield lab
     finally:

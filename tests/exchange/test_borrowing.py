@@ -31,7 +31,7 @@ SCRIPT = """Job:Main() {
 
 
 def start(site, folder, *words):
-    return site.host.popen(
+    return site.popen(
         [sys.executable, "-m", "meshwit", *words],
         env=site.environment | {"PASSWORD": "secret"},
         cwd=folder,

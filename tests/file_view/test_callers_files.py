@@ -8,8 +8,10 @@ import shutil
 
 import pytest
 
-from tests.file_view.user_hosts import adopt, desk_of
+from tests.accounts import NO_RECALL
+from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
+from tests.programs.hosts import adopt
 
 long = pytest.mark.long
 needs_gcc = pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
@@ -99,7 +101,7 @@ def test_only_what_is_read_is_sent_and_only_once(away, desk):
 @long
 def test_inputs_and_earlier_results_are_not_stored_again(both, desk):
     def measure_caches():
-        return sum(file.stat().st_size for device in desk.devices for file in (device.folder / "cache").rglob("*"))
+        return sum(file.stat().st_size for device in desk.devices for file in device.cache.rglob("*"))
 
     both("mkdir o; head -c 100M /dev/urandom > big; touch {1..6}.txt")
     before, inode = measure_caches(), (both.folder / "big").stat().st_ino
@@ -116,7 +118,7 @@ def test_a_run_can_wait_for_a_file(both):
 
 @long
 def test_local_paths_resolve_on_worker(both, desk):
-    (data := desk.devices[1].folder / "user" / "data").mkdir()
+    (data := desk.devices[1].user_home / "data").mkdir()
     (data / "x").write_text("on the node")
     desk.configure(desk.devices[1])
     done = both(f"each --local {data} 'cat {data}/x > {{}}; echo {{}} > {data}/{{}}' ::: a b c; cat a")
@@ -169,7 +171,11 @@ def test_explain_lists_reads_writes_and_repeats(both):
 @long
 def test_a_device_without_fuse_uses_copies_and_says_why():
     with desk_of(
-        3, "--slots", "1", prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False)
+        3,
+        "--slots",
+        "1",
+        variables=NO_RECALL,
+        prepare=lambda desk: desk.configure(desk.devices[2], is_bare=False, has_fuse=False),
     ) as desk:
         shell, reason = desk.shell("work"), "/dev/fuse is missing or not accessible"
         done = shell(

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from meshwit.workspace.file_view.availability import RECALL_VARIABLE
+from tests.accounts import NO_RECALL, pin_default_folders
 from tests.file_view.user_hosts import desk_of
 
 long = pytest.mark.long
@@ -15,6 +15,7 @@ long = pytest.mark.long
 
 def compare(desk, seeds, *, here):
     shell = desk.shell("cases")
+    shell.variables |= pin_default_folders(desk.home)
     line = f"{sys.executable} -m tests.file_view.serial_comparison $PWD {seeds.start} {seeds.stop} {'here' * here}"
     process = shell.start(line)
     out, errors = process.communicate()
@@ -36,9 +37,7 @@ def test_one_device_equals_a_serial_run(seeds):
 @long
 @pytest.mark.parametrize("seeds", [range(1000, 1040), range(1000)], ids=["few", "all"])
 def test_two_hosts_equal_a_serial_run(seeds):
-    with desk_of(2, "--slots", "1") as desk:
-        if len(seeds) == 1000:  # recalls count as repeats
-            del desk.caller.variables[RECALL_VARIABLE]
+    with desk_of(2, "--slots", "1", variables={} if len(seeds) == 1000 else NO_RECALL) as desk:
         counts = compare(desk, seeds, here=False)
     assert counts["independent runs on d1"] > counts["independent runs"] / 10
     assert counts["calls in view"] and counts["dependent repeats"]

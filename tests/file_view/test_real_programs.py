@@ -9,6 +9,7 @@ from importlib.util import find_spec
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
 
 pytestmark = pytest.mark.long
@@ -23,7 +24,7 @@ def needs(*names):
 
 @pytest.fixture(scope="module")
 def desk():
-    with desk_of(2, "--slots", "1") as made:
+    with desk_of(2, "--slots", "1", variables=NO_RECALL) as made:
         yield made
 
 
@@ -92,8 +93,8 @@ def test_a_cached_model_with_the_hub_offline(both, desk):
     except OSError as reason:
         pytest.skip(f"the model is not available: {reason}")
     cached = os.path.dirname(os.path.dirname(snapshot))
-    shutil.copytree(cached, desk.caller.folder / "cache/huggingface/hub" / os.path.basename(cached), symlinks=True)
-    desk.give(desk.caller.folder / "cache")
+    shutil.copytree(cached, desk.home / ".cache/huggingface/hub" / os.path.basename(cached), symlinks=True)
+    desk.give()
     compare_calls(
         both,
         f"""

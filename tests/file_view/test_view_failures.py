@@ -11,7 +11,6 @@ import psutil
 import pytest
 
 from meshwit.bench.fingerprint import cpu_model
-from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 from meshwit.workspace.file_view.block_cache import BlockCache
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
@@ -153,7 +152,7 @@ def test_a_caller_that_goes_away(fate):
 def test_files_beyond_the_size_of_the_cache(limit):
     def prepare(desk):
         worker = desk.devices[1]
-        (blocks := worker.folder / "cache" / "meshwit" / "blocks").mkdir()
+        (blocks := worker.cache / "blocks").mkdir()
         desk.configure(worker, disks={str(blocks): "64k"} if limit == "disk" else {})
         blocks.with_name("budget").write_text("20MB")
 
@@ -194,7 +193,6 @@ def test_localhost_resolves_to_caller(both):
 @long
 def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
     with desk_of(2, "--slots", "1") as desk:
-        del desk.caller.variables[RECALL_VARIABLE]
         slow = "tbf rate 8mbit burst 32kb latency 200ms"
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")
@@ -206,7 +204,6 @@ def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
 @long
 def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
     with desk_of(2, "--slots", "1") as desk:
-        del desk.caller.variables[RECALL_VARIABLE]
         slow = "tbf rate 16mbit burst 32kb latency 200ms"
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")
@@ -221,7 +218,6 @@ def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
 def test_lookups_behind_prefetched_blocks_count_as_waiting():
     """The other device is late, and is sent the file that the first two runs have read while it only looks up names."""
     with desk_of(2, "--slots", "1") as desk:
-        del desk.caller.variables[RECALL_VARIABLE]
         slow = "tbf rate 8mbit burst 8mb latency 200ms"
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")

@@ -1,33 +1,28 @@
-"""Devices of one person, on which peers and commands run as ordinary users with different numbers.
+"""Devices of one person that are as different as devices on one machine can be.
 
-The first is the caller's. The others see none of its files, and have no programs at all besides meshwit's Python.
+The first is the caller's. The others see none of its files, and have no programs at all besides meshwit's Python. No
+folder is shared with the test, so owners on disk are real: what root writes is root's until `Desk.give` hands it over.
 """
 
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import shutil
-import sys
-import tempfile
-from pathlib import Path
 
 import pytest
 
-from meshwit.workspace.file_view.availability import RECALL_VARIABLE, SWITCH_VARIABLE
-from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
-from tests.netlab import require_netlab
-from tests.programs.hosts import PATH, Shell
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, view_capabilities
+from tests.accounts import FIRST_USER, PATH, Account, python_folders
+from tests.mesh.devices import Device, devices
+from tests.netlab import ThisMachine
+from tests.programs.hosts import Shell, open_own_mesh, permanent_folder, separate_temporary_folder
 
-FIRST_USER = 61_001
 PROGRAMS = ("/usr/bin", "/usr/sbin", "/usr/share", "/usr/local/bin", "/usr/lib/R", "/usr/libexec", "/etc/alternatives")
 
 
 def require_views():
-    require_netlab()
-    if not os.path.exists("/dev/fuse"):
-        pytest.skip("this kernel has no FUSE")
+    if not (capabilities := view_capabilities()).get(FILE_VIEW):
+        pytest.skip(f"needs a file view: {capabilities.get(OBSTACLE, 'only Linux has it')}")
 
 
 class Desk:
@@ -35,7 +30,7 @@ class Desk:
 
     def __init__(self, base, made):
         self.base, self.devices, self.caller = base, made, made[0]
-        self.home = self.caller.folder / "user"
+        self.home = self.caller.user_home
 
     def shell(self, name, each="meshwit each"):
         (folder := self.home / name).mkdir(parents=True)
@@ -47,29 +42,26 @@ class Desk:
         give(path or self.home, FIRST_USER)
 
     def configure(self, device, *, is_bare=True, has_fuse=True, disks=None, replaced=None):
-        user, others = FIRST_USER + self.devices.index(device), [d.folder for d in self.devices if d is not device]
-        python = {sys.prefix, sys.base_prefix, os.path.realpath(sys.executable).rpartition("/bin/")[0], str(ROOT)}
-        settings = {
-            "user": user,
-            "hidden": [*map(str, others), *(PROGRAMS if is_bare and device is not self.caller else ())],
-            "readable": sorted(python),
-            "has_fuse": has_fuse,
-            "disks": disks or {},
-            "replaced": replaced or {},
-        }
-        if is_bare and any(path.startswith("/usr") for path in python):  # the system's Python needs its folder
-            settings["hidden"] = [path for path in settings["hidden"] if path != "/usr/bin"]
-        script = Path(__file__).with_name("become_user.py")
-        device.prefix = [shutil.which("unshare"), "--mount", sys.executable, "-IS", str(script), json.dumps(settings)]
-        for variable, name in (("HOME", "user"), ("TMPDIR", "tmp")):
-            (device.folder / name).mkdir(exist_ok=True)
-            device.variables[variable] = str(device.folder / name)
-        device.variables |= {"USER": f"user{user}", "PATH": PATH, SWITCH_VARIABLE: "on", "XDG_STATE_HOME": ""}
-        device.variables[RECALL_VARIABLE] = "off"  # otherwise the load on this machine decides where a run ends up
+        """Set what a device sees of this machine; see `Account`."""
+        separate_temporary_folder(device)
+        device.variables["PATH"] = PATH
+        if os.geteuid() != 0:
+            if disks or replaced or not has_fuse:
+                pytest.skip("mounts need root")
+            return
+        hidden = [other.folder for other in self.devices if other is not device]
+        if is_bare and device is not self.caller:
+            hidden += PROGRAMS
+            if any(path.startswith("/usr") for path in python_folders()):  # the system's Python needs its folder
+                hidden.remove("/usr/bin")
+        user = FIRST_USER + self.devices.index(device)
+        device.account = Account(user, hidden=hidden, has_fuse=has_fuse, disks=disks or {}, replaced=replaced or {})
         give(device.folder, user)
 
 
 def give(path, user):
+    if os.geteuid() != 0:
+        return
     os.chown(path, user, user, follow_symlinks=False)
     for parent, folders, files in os.walk(path):
         for name in (*folders, *files):
@@ -78,25 +70,19 @@ def give(path, user):
 
 
 @contextlib.contextmanager
-def desk_of(count, *options, prepare=lambda desk: None, has_peers=True):
+def desk_of(count, *options, prepare=lambda desk: None, has_peers=True, variables=()):
+    """Yield a desk whose devices have these variables. One device without a peer needs no root."""
     require_views()
-    with tempfile.TemporaryDirectory(prefix="meshwit-desk-", dir="/srv") as base:
-        os.chmod(base, 0o755)
-        with devices(count, Path(base)) as (_, made):
-            desk = Desk(Path(base), made)
-            for device in made:
-                desk.configure(device)
-            prepare(desk)
-            if has_peers:
-                open_mesh(made, *options)
-                for device in made[1:]:
-                    adopt(made[0], device)
-            yield desk
-
-
-def adopt(caller, device):
-    caller.run_ok("mine", device.name)
-    device.run_ok("mine", caller.name)
-    wait_for(
-        lambda: caller.peers()[device.name]["own"] and device.peers()[caller.name]["own"], "one owner", caller, device
-    )
+    with permanent_folder() as base, contextlib.ExitStack() as stack:
+        if count == 1 and not has_peers and os.geteuid() != 0:
+            made = [Device(ThisMachine(), base / "d0", "d0")]
+        else:
+            _, made = stack.enter_context(devices(count, base))
+        desk = Desk(base, made)
+        for device in made:
+            device.variables.update(variables)
+            desk.configure(device)
+        prepare(desk)
+        if has_peers:
+            open_own_mesh(made, *options)
+        yield desk

@@ -42,7 +42,7 @@ def hooked_studio():
     def prepare(made):
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
         for device in made:
-            shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
+            shutil.copytree(known, device.cache / "programs")
             wrapper, hook = device.folder / "blender", HOOK.format(orders=base, name=device.name)
             wrapper.write_text(f"#!/bin/sh\nexec {program[0]} --python-expr '{hook}' \"$@\"\n")
             wrapper.chmod(0o755)

@@ -34,7 +34,7 @@ class LaptopMesh:
         return self._make_shell(f"case{next(self._numbers)}")
 
     def shell_on_box(self):
-        return Shell(self.box.folder / "user", self.box)
+        return Shell(self.box.user_home, self.box)
 
     def switch_off(self, *devices):
         """As in a power cut: the peer and all that it has started."""

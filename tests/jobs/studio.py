@@ -56,7 +56,7 @@ def studio(count, folder, rendering=2, variables=()):
     def prepare(made):
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
         for device in made[:rendering]:
-            shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
+            shutil.copytree(known, device.cache / "programs")
             device.blender = str(wrapper)
             device.variables.update(variables)
 

@@ -7,12 +7,11 @@ import signal
 
 import pytest
 
-from tests.file_view.user_hosts import adopt
 from tests.jobs.job_kinds import read_files
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
-from tests.programs.hosts import Shell, separate_hosts
+from tests.programs.hosts import Shell, adopt, separate_hosts
 
 pytestmark = pytest.mark.long
 

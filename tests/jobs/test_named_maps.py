@@ -32,7 +32,7 @@ def run(shell, source, before="", code=0):
 
 
 def elsewhere(hosts):
-    return Shell(hosts[1][1].folder / "user", hosts[1][1])
+    return Shell(hosts[1][1].user_home, hosts[1][1])
 
 
 def test_a_repeated_map_reuses_only_what_is_unchanged(shell, hosts):

@@ -25,12 +25,7 @@ def read_first_line(shell, options):
 
 def test_live_output_of_a_view(tmp_path):
     require_views()
-
-    def use_views(made):
-        for device in made:
-            device.variables["MESHWIT_FILE_VIEW"] = "on"
-
-    with own_devices(2, tmp_path, "--slots", "1", prepare=use_views) as made:
+    with own_devices(2, tmp_path, "--slots", "1") as made:
         shell = Shell(tmp_path / "work", made[0])
         assert read_first_line(shell, "--requires 'file_view and not home'") == "early line\n"
 

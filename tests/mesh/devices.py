@@ -1,4 +1,4 @@
-"""Devices for tests of a whole mesh: network namespaces, in each the real command line with a home of its own."""
+"""Devices for end-to-end tests. Each is a network namespace in which an ordinary user runs the real command line."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE
+from tests.accounts import ROOT as ROOT
+from tests.accounts import ordinary_account
 from tests.netlab import Host, Netlab, require_netlab
 
-ROOT = Path(__file__).parents[2]
 PATIENCE_S = 40.0
 """For what takes a second on a free machine."""
 
@@ -37,26 +38,28 @@ class Device:
         self.host = host
         self.name = name
         self.folder = folder
-        self.home = folder / "home"
+        self.account = ordinary_account(folder.parent, host.index)
+        self.user_home = folder / "user"
+        self.home = self.user_home / ".config" / "meshwit"
+        self.cache = self.user_home / ".cache" / "meshwit"
         self.log = folder / "log.txt"
         self.python = sys.executable
         self.variables: dict[str, str] = {}
         self.blender = ""
         """The Blenders that it has, as `MESHWIT_BLENDER` names them."""
-        self.variables: dict[str, str] = {}
         self.hidden: Path | None = None
         """A folder of the machine that its peer does not see."""
         self.prefix: list[str] = []
-        """A command through which all its programs start."""
+        """A command through which all its programs start, before they change to its account."""
         self.peer: subprocess.Popen[Any] | None = None
         self._keyboard: int | None = None
         self._screen: threading.Thread | None = None
-        folder.mkdir()
+        self.home.parent.mkdir(parents=True)
         self.remember_scores()
 
     def remember_scores(self) -> None:
         """As if it had been measured before: probes would keep the machine that runs the tests busy."""
-        cache = self.folder / "cache" / "meshwit" / "bench"
+        cache = self.cache / "bench"
         cache.mkdir(parents=True)
         measured = Measured(
             single_per_s=350.0,
@@ -74,20 +77,18 @@ class Device:
     @property
     def environment(self) -> dict[str, str]:
         """What its commands see."""
-        kept = {key: value for key, value in os.environ.items() if not key.startswith("MESHWIT_")}
-        return kept | {
-            "MESHWIT_HOME": str(self.home),
-            "MESHWIT_BLENDER": self.blender,
-            "XDG_CACHE_HOME": str(self.folder / "cache"),
-            VARIABLE: "off",  # the hosts of the lab share memory, devices do not
-            "PYTHONPATH": str(ROOT),
-            "PYTHONUNBUFFERED": "1",
-            **self.variables,
-        }
+        variables = self.account.environment(self.user_home, self.blender) | {"PYTHONUNBUFFERED": "1"}
+        if self.account.user is None:
+            variables[VARIABLE] = "off"  # peers of one user would share this machine's memory, as devices cannot
+        return variables | self.variables
+
+    def wrap(self, arguments: list[str]) -> list[str]:
+        """Return a command line that runs this one under the device's account."""
+        return [*self.prefix, *self.account.wrap(arguments, self.blender)]
 
     def up(self, *options: str, typed: bool = False) -> None:
         """Starts its peer; with `typed` there is somebody who can type."""
-        arguments = [*self.prefix, self.python, "-m", "meshwit", "up", "--name", self.name, *options]
+        arguments = self.wrap([self.python, "-m", "meshwit", "up", "--name", self.name, *options])
         if self.hidden is not None:
             script = 'mount -t tmpfs none "$0" && exec "$@"'
             arguments = ["unshare", "--mount", "sh", "-c", script, str(self.hidden), *arguments]
@@ -112,7 +113,8 @@ class Device:
 
     def popen(self, arguments: list[str], **options: Any) -> subprocess.Popen[Any]:
         """Start any program on this device."""
-        return self.host.popen([*self.prefix, *arguments], **options)
+        options.setdefault("env", self.environment)
+        return self.host.popen(self.wrap(arguments), **options)
 
     def type(self, line: str) -> None:
         """Somebody types a line at its `meshwit up`."""
@@ -121,9 +123,8 @@ class Device:
 
     def run(self, *arguments: str, patience_s: float = 60.0) -> subprocess.CompletedProcess[str]:
         """One command of the command line on this device."""
-        process = self.host.popen(
-            [*self.prefix, self.python, "-m", "meshwit", *arguments],
-            env=self.environment,
+        process = self.popen(
+            [self.python, "-m", "meshwit", *arguments],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -230,6 +231,15 @@ def devices(count: int, folder: Path) -> Iterator[tuple[Netlab, list[Device]]]:
                     device.peer.terminate()
             for device in made:
                 device.stop()
+
+
+def label_devices(made: list[Device]) -> None:
+    """Let Python calls read their device's name from `MESHWIT_TEST_DEVICE`.
+
+    meshwit does not use the variable. Its prefix only keeps the caller's value from replacing that of the worker.
+    """
+    for device in made:
+        device.variables["MESHWIT_TEST_DEVICE"] = device.name
 
 
 def open_mesh(made: list[Device], *options: str) -> None:

@@ -101,7 +101,7 @@ class Site(Device):
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         """`meshwit run` with these arguments in the folder of the device, while it runs."""
-        return self.host.popen(
+        return self.popen(
             [sys.executable, "-m", "meshwit", "run", *arguments],
             env=self.environment,
             stdin=subprocess.DEVNULL,

@@ -43,7 +43,7 @@ def test_schema_valid_requests_never_crash_peer(tmp_path):
                         parameter["schema"] = {"type": "string", "enum": [job["id"], "no such job"]}
         (tmp_path / "api.json").write_text(json.dumps(document))
 
-        tried = device.host.popen(
+        tried = device.popen(
             [
                 SCHEMATHESIS,
                 "run",

@@ -64,7 +64,7 @@ def test_caller_survives_peer_kill(studio, tmp_path, text, expected, times):
     program, gate, notes = (tmp_path / name for name in ("program.py", "gate", "notes"))
     program.write_text(text)
     notes.touch()
-    running = site.host.popen(
+    running = site.popen(
         [sys.executable, str(program), str(gate), str(notes)],
         env=site.environment,
         stdin=subprocess.DEVNULL,

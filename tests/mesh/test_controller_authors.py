@@ -48,7 +48,7 @@ def test_controller_tests_use_local_code(site, tmp_path):
     module = package / "meshwit_primes" / "__init__.py"
     module.write_text(module.read_text().replace("number > 1 and", "number > 2 and"))
 
-    tests = site.host.popen(
+    tests = site.popen(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(package)],
         env=site.environment,
         cwd=site.folder,

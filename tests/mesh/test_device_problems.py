@@ -75,7 +75,7 @@ def test_kept_result_survives_cache_clearing(mesh, tmp_path):
     (tmp_path / "data.bin").unlink()
     second.stop()
     for device in (first, second):
-        shutil.rmtree(device.folder / "cache")
+        shutil.rmtree(device.cache)
         device.remember_scores()
     first.run_ok("result", job, "--out", str(tmp_path / "after"))
     assert [each.read_bytes() == content for each in (tmp_path / "after").iterdir()] == [True]

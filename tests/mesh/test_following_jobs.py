@@ -25,7 +25,7 @@ def test_run_waits_for_job_needing_local_files(tmp_path, monkeypatch):
         desk, other = made
         try:
             open_mesh(made)
-            run = desk.host.popen(
+            run = desk.popen(
                 [sys.executable, "-m", "meshwit", "run", "held.wit"],
                 env=desk.environment,
                 stdout=subprocess.PIPE,
@@ -59,7 +59,7 @@ def test_offline_pause_survives_restart_and_log_marks_gap(tmp_path, monkeypatch)
             open_mesh(made)
             desk.run_ok("run", "held.wit", "--detach")
             wait_for(lambda: "running" in other.job_states(), "the job runs", *made)
-            log = desk.host.popen(
+            log = desk.popen(
                 [sys.executable, "-m", "meshwit", "logs", "Held", "--follow", "--json"],
                 env=desk.environment,
                 stdout=subprocess.PIPE,
@@ -82,7 +82,7 @@ def test_offline_pause_survives_restart_and_log_marks_gap(tmp_path, monkeypatch)
             time.sleep(4)  # it would go on within this time
             assert not (tmp_path / "work" / "held.txt").exists()
             resume = "import meshwit; meshwit.control.resume('Held')"
-            assert not desk.host.popen([sys.executable, "-c", resume], env=desk.environment).wait(60)
+            assert not desk.popen([sys.executable, "-c", resume], env=desk.environment).wait(60)
             wait_for((tmp_path / "work" / "held.txt").exists, "it goes on", *made)
         finally:
             for device in made:

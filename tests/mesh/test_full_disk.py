@@ -32,7 +32,7 @@ def two(tmp_path: Path) -> Iterator[list[Device]]:
     """Two devices of one person; the disk with the cache of the second one is full."""
     require_netlab()
     with devices(2, tmp_path) as (_, made):
-        cache = made[1].folder / "cache"
+        cache = made[1].cache.parent
         command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(cache))
         try:
             made[1].remember_scores()

@@ -112,7 +112,7 @@ def test_job_right_after_install_uses_mesh(tmp_path: Path) -> None:
         package = wheel(tmp_path, "1.0", 7)
         for device in made:
             command = [device.python, "-m", "pip", "install", "--quiet", "--no-deps", str(package)]
-            with device.host.popen(command, env=device.environment) as installer:
+            with device.popen(command, env=device.environment) as installer:
                 assert installer.wait() == 0
         done = made[0].run("run", str(script))
         assert (done.returncode, done.stdout) == (0, "returned = 21\n"), done.stderr
@@ -127,7 +127,7 @@ def test_requests_retry_during_peer_restart(tmp_path: Path) -> None:
         create_environment(device)
         open_mesh(made)
         command = [device.python, "-c", ASKS_TOO_LATE, str(wheel(tmp_path, "1.0", 7)), SCRIPT]
-        with device.host.popen(command, env=device.environment, stdout=subprocess.PIPE, text=True) as program:
+        with device.popen(command, env=device.environment, stdout=subprocess.PIPE, text=True) as program:
             reported = program.communicate(timeout=90)[0].split()
         assert "lottery:Lottery" in reported, device.read_log()
         wait_for(lambda: "Main  completed" in device.run_ok("jobs"), "the job has run", device)

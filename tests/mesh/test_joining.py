@@ -62,7 +62,7 @@ def test_second_local_peer_joins_automatically(tmp_path):
         first.up()
         first.wait_until_up()
         other = type(first)(lab.host(0), tmp_path / "other", "other")
-        other.home = first.home
+        other.user_home = first.user_home
         try:
             other.up()
             wait_for(

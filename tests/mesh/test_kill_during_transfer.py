@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshwit.peer.exec.shared_directory import NAME, memory_root
-from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE
+from tests.accounts import FIRST_USER
 from tests.mesh.devices import open_mesh, wait_for
 from tests.mesh.job_sites import ItemLog, Site, wait_for_exit
 from tests.netlab import Netlab, require_netlab
@@ -57,11 +57,11 @@ COUNT = 24
 
 
 class Neighbour(Site):
-    """A peer that may pass values through memory: hosts of the lab are one device, seen so."""
+    """A peer that may pass values through memory, because all of them run as one user."""
 
-    @property
-    def environment(self) -> dict[str, str]:
-        return {key: value for key, value in super().environment.items() if key != VARIABLE}
+    def __init__(self, *arguments) -> None:
+        super().__init__(*arguments)
+        self.account.user = FIRST_USER
 
 
 def folders_of(pid: int) -> list[Path]:

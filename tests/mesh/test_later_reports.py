@@ -164,7 +164,7 @@ def test_finished_caller_log_and_job_news_are_replicated(tmp_path):
             (tmp_path / "fit.py").write_text(
                 "import meshwit; list(meshwit.map(print, ['first'])); list(meshwit.map(lambda x: print(x), ['second']))"
             )
-            assert not here.host.popen([sys.executable, str(tmp_path / "fit.py")], env=here.environment).wait(120)
+            assert not here.popen([sys.executable, str(tmp_path / "fit.py")], env=here.environment).wait(120)
             for command in ("result", "attach"):
                 assert "went to the program itself" in there.run(command, "fit.py").stderr, command
             for device in (here, there):
@@ -173,7 +173,7 @@ def test_finished_caller_log_and_job_news_are_replicated(tmp_path):
                 assert [each["number"] for each in printed] == sorted({each["number"] for each in printed})
                 assert printed[-1]["event"] == "completed"
 
-            watching = there.host.popen([sys.executable, "-c", NEWS], env=there.environment, stdout=subprocess.PIPE)
+            watching = there.popen([sys.executable, "-c", NEWS], env=there.environment, stdout=subprocess.PIPE)
             assert watching.stdout.readline() == b"ready\n"
             (tmp_path / "quick.wit").write_text("Job:Quick() { Trace(1); }")
             job = json.loads(here.run_ok("run", str(tmp_path / "quick.wit"), "--json"))["id"]
@@ -222,7 +222,7 @@ def test_absent_members_are_named_with_stale_data(tmp_path):
             assert "unreachable" not in here.run("result", job).stderr
             assert "d1 is unreachable" in json.loads(here.run_ok("result", "Quick", "--json"))["doubt"]
             program = [sys.executable, "-c", "import meshwit; meshwit.attach('Quick').result()"]
-            asked = here.host.popen(program, env=here.environment, stderr=subprocess.PIPE)
+            asked = here.popen(program, env=here.environment, stderr=subprocess.PIPE)
             assert b"d1 is unreachable" in asked.communicate(timeout=60)[1]
             assert "no answer from d1" in here.run("doctor").stdout
             assert "another mesh" not in there.run("doctor").stdout
@@ -402,7 +402,7 @@ def test_only_files_of_earlier_runs_are_stale(device, tmp_path):
     assert json.loads(device.run_ok("result", id, "--wait", "--json"))["older_files"] == ["out/2.txt"]
     assert "out/2.txt" in device.run("attach", id).stderr
     program = [sys.executable, "-c", f"import meshwit; meshwit.attach('{id}').result()"]
-    asked = device.host.popen(program, env=device.environment, stderr=subprocess.PIPE)
+    asked = device.popen(program, env=device.environment, stderr=subprocess.PIPE)
     assert b"out/2.txt" in asked.communicate(timeout=60)[1]
     device.run_ok("run", "series.wit", "--n", "4")
     assert json.loads(device.run_ok("result", id, "--json"))["older_files"] == []

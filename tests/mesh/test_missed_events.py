@@ -17,7 +17,7 @@ def test_command_receives_events_after_takeover(tmp_path):
     with devices(3, tmp_path) as (_, made):
         open_mesh(made)
         laptop, other, _ = made
-        command = laptop.host.popen(
+        command = laptop.popen(
             [sys.executable, "-m", "meshwit", "run", str(tmp_path / "job.wit")],
             env=laptop.environment,
             cwd=tmp_path,

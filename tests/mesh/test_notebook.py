@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.mesh.devices import devices, open_mesh, wait_for
+from tests.mesh.devices import devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
 CELLS = """
@@ -28,7 +28,7 @@ def same(use, **options):
 
 def place(_=None):
     time.sleep(0.1)
-    return os.environ["MESHWIT_HOME"].split("/")[-2]
+    return os.environ["MESHWIT_TEST_DEVICE"]
 
 with meshwit.Executor() as executor:
     assert set(executor.map(place, range(30))) == {"d0", "d1"}
@@ -140,11 +140,12 @@ print(*(each.get("text", "") for cell in notebook.cells for each in cell.outputs
 def test_notebook_matches_process_pool(tmp_path):
     require_netlab()
     with devices(3, tmp_path) as (_, made):
+        label_devices(made)
         open_mesh(made)
         made[0].run_ok("mine", "d1")
         made[1].run_ok("mine", "d0")
         wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)
-        notebook = made[0].host.popen(
+        notebook = made[0].popen(
             [sys.executable, "-c", RUN],
             env=made[0].environment,
             cwd=tmp_path,

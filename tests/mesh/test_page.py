@@ -280,7 +280,7 @@ def test_the_page_works_through_a_proxy_below_a_path(sites, browser, tmp_path):
     """As JupyterHub passes pages on: the path of the user goes, the name of the host stays."""
     site, painting = sites[1], ImageJob(sites[1], tmp_path / "job", 2)
     [runtime] = map(json.loads, map(Path.read_text, site.home.glob("peers/*/control.json")))
-    proxy = site.host.popen([sys.executable, "-c", PROXY, "8000", str(runtime["port"])])
+    proxy = site.popen([sys.executable, "-c", PROXY, "8000", str(runtime["port"])])
     try:
         page = browser.new_context().new_page()
         address = site.run_ok("dashboard", "--behind", "http://127.0.0.1:8000/user/ann/").strip()
@@ -305,7 +305,7 @@ def test_the_page_works_through_a_proxy_below_a_path(sites, browser, tmp_path):
 
 def is_open(site, port: int) -> bool:
     ask = f"import socket; socket.create_connection(('127.0.0.1', {port}), 1)"
-    process = site.host.popen([sys.executable, "-c", ask], stderr=subprocess.DEVNULL)
+    process = site.popen([sys.executable, "-c", ask], stderr=subprocess.DEVNULL)
     return process.wait() == 0
 
 

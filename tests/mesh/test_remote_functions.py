@@ -13,9 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh.devices import Device, devices, open_mesh, wait_for
+from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
-from tests.programs.hosts import FILE_MEANS
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = """
@@ -26,7 +25,7 @@ import beside, meshwit
 
 def place():
     time.sleep(0.1)
-    return os.environ["MESHWIT_HOME"].split("/")[-2]
+    return os.environ["MESHWIT_TEST_DEVICE"]
 
 def show(function, count):
     with meshwit.Executor() as executor:
@@ -39,8 +38,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
     """Three devices: the first two are one person's, the third is nobody's."""
     require_netlab()
     with devices(3, tmp_path_factory.mktemp("own")) as (_, made):
-        for device in made:
-            device.variables |= FILE_MEANS
+        label_devices(made)
         open_mesh(made)
         made[0].run_ok("mine", "d1")
         made[1].run_ok("mine", "d0")
@@ -57,7 +55,7 @@ def program(tmp_path: Path) -> Path:
 
 
 def printed(device: Device, folder: Path, *arguments: str) -> tuple[list[str], str]:
-    process = device.host.popen(
+    process = device.popen(
         [sys.executable, *arguments],
         env=device.environment | {"CASES_VARIABLE": "of the program"},
         cwd=folder,
@@ -458,7 +456,7 @@ def times(x):
     return x * FACTOR
 def places(_):
     time.sleep(0.1)
-    return os.environ["MESHWIT_HOME"].split("/")[-2]
+    return os.environ["MESHWIT_TEST_DEVICE"]
 print(sorted(set(executor.map(places, range(20)))))
 ---
 print(list(executor.map(times, range(6))) == list(map(times, range(6))))
@@ -613,6 +611,7 @@ print(json.dumps(sorted({type(each.exception(60)).__name__ for each in raised}))
 def test_allowed_function_keeps_files_settings_and_requirements(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):
+        label_devices(made)
         open_mesh(made, "--functions", "numpy,scipy")
         found, _ = results(made[0], program, AS_AT_HOME)
     assert found == ["FloatingPointError", "StreamEndedError", "TaskError"]
@@ -622,6 +621,7 @@ def test_allowed_function_keeps_files_settings_and_requirements(tmp_path, progra
 def test_allowed_function_keeps_value_types(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):
+        label_devices(made)
         open_mesh(made, "--functions", "numpy")
         found, _ = results(made[0], program, BY_NAME)
     assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32", "LinAlgError", "TaskError"]

@@ -38,7 +38,7 @@ def test_only_compatible_blenders_render(tmp_path: Path) -> None:
     with devices(2, tmp_path) as (_, made):
         made[1].blender = installed_blenders()[0].command[-1]
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
-        shutil.copytree(known, made[1].folder / "cache" / "meshwit" / "programs")
+        shutil.copytree(known, made[1].cache / "programs")
         open_mesh(made)
         said = made[0].run("render", str(blend))
         assert said.returncode == 0, said.stderr
@@ -68,14 +68,14 @@ def test_device_gets_only_caches_of_its_frames(tmp_path: Path) -> None:
         program = installed_blenders()[0].command[-1]
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
         for device in made:
-            shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
+            shutil.copytree(known, device.cache / "programs")
         made[1].blender = program
         made[1].hidden = home
         open_mesh(made)
         made[0].blender = program  # only its commands have it
         made[0].run_ok("render", str(home / "shot.blend"), "--frames", "5")
         assert frames(home).items() <= frames(own).items()
-        assert size_of(made[1].folder / "cache" / "meshwit" / "blobs") < caches / 4
+        assert size_of(made[1].cache / "blobs") < caches / 4
         made[0].run_ok("render", str(home / "shot.blend"))
         made[0].run_ok("render", str(home / "shot.blend"), "--again", "3", "--cut", "tiles")
         assert frames(home) == frames(own) != {}

@@ -47,7 +47,7 @@ def scene(file: Path, colour: str, *, video: bool = False) -> Path:
 
 
 def start(artist, folder, *words):
-    return artist.host.popen(
+    return artist.popen(
         [sys.executable, "-m", "meshwit", *map(str, words)],
         env=artist.environment,
         cwd=folder,

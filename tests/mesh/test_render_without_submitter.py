@@ -50,14 +50,14 @@ def studio(folder: Path) -> Iterator[tuple[Path, list[Device]]]:
     with devices(3, folder) as (_, made):
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
         for device in made:
-            shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
+            shutil.copytree(known, device.cache / "programs")
         made[1].blender = made[2].blender = str(wrapper)
         open_mesh(made)
         yield blend, made
 
 
 def render(artist: Device, *arguments: str) -> subprocess.Popen[str]:
-    return artist.host.popen(
+    return artist.popen(
         [sys.executable, "-m", "meshwit", "render", *arguments],
         env=artist.environment,
         stdin=subprocess.DEVNULL,

@@ -63,7 +63,7 @@ def start(device: Device, text: str) -> subprocess.Popen[str]:
     folder.mkdir(exist_ok=True)
     (folder / "beside.py").write_text("VALUE = 7")
     (folder / "main.py").write_text(START + text)
-    return device.host.popen(
+    return device.popen(
         [sys.executable, "main.py"],
         env=device.environment,
         cwd=folder,
@@ -204,7 +204,7 @@ show(sorted(gpus), [*map("".join, licensed)], executor.options(gpus=2).submit(ho
 
 def command(device: Device, folder: Path, *arguments: str) -> list[str]:
     """The lines of a command that succeeds."""
-    process = device.host.popen(
+    process = device.popen(
         [sys.executable, "-m", "meshwit", *arguments],
         env=device.environment | {"CUDA_VISIBLE_DEVICES": "7"},
         cwd=folder,

@@ -88,7 +88,7 @@ def found(tmp_path_factory):
         home.run_ok("mine", "d1")
         other.run_ok("mine", "d0")
         wait_for(lambda: home.peers()["d1"]["own"] and other.peers()["d0"]["own"], "one person has both", home, other)
-        process = home.host.popen(
+        process = home.popen(
             [sys.executable, "-c", PROGRAM],
             env=home.environment,
             cwd=home.folder,

@@ -218,7 +218,7 @@ def render_reference(folder: Path, installed: Path) -> list[str]:
     (folder / "gate").write_text(str(FRAMES))
     with Netlab(1) as lab:
         site = Site(lab.host(0), folder / "alone", "alone", installed)
-        process = site.host.popen(
+        process = site.popen(
             [
                 *(sys.executable, "-m", "meshwit", "run", str(script), "--here", "--out", str(folder / "out")),
                 *("--notes", str(folder / "notes"), "--gate", str(folder / "gate"), "--frames", str(FRAMES)),

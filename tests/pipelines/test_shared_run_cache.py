@@ -8,9 +8,9 @@ from meshwit.files.blob_store import BlobStore
 from meshwit.programs.execution import execute
 from meshwit.programs.messages import CacheQuery, RunRequest, pack
 from meshwit.programs.run_host import RunHost
-from tests.file_view.user_hosts import adopt, require_views
+from tests.file_view.user_hosts import require_views
 from tests.mesh.devices import devices, open_mesh
-from tests.programs.hosts import Shell
+from tests.programs.hosts import Shell, adopt
 
 
 @pytest.mark.long
@@ -18,11 +18,8 @@ def test_only_own_devices_share_results(tmp_path):
     require_views()
     with devices(2, tmp_path) as (_, made):
         for device in made:
-            device.variables |= {
-                "MESHWIT_FILE_VIEW": "on",
-                "MESHWIT_CACHE": str(device.folder / "cache"),
-                "XDG_CACHE_HOME": "",
-            }
+            device.account.replaced = {str(made[0].user_home): device.user_home}  # a person's devices have one path
+            device.variables |= {"HOME": str(made[0].user_home), "USER": "user", "LOGNAME": "user"}
         open_mesh(made)
         first, second = (Shell(tmp_path / "work", device, "meshwit each --cache --requires home") for device in made)
         command = "od -An -N8 -tx8 /dev/urandom; xargs seq < {} > out"

@@ -5,73 +5,95 @@ from __future__ import annotations
 import contextlib
 import os
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
-from tests.mesh.devices import ROOT, devices, open_mesh, wait_for
+from tests.accounts import PATH, ordinary_account
+from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
-
-PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-FILE_MEANS = {"MESHWIT_FILE_VIEW": os.environ.get("MESHWIT_TEST_FILE_VIEW", "off"), "MESHWIT_FILE_VIEW_RECALL": "off"}
-"""These hosts use copies, as all but Linux must. `tests/file_view` has those with views."""
 
 
 @contextlib.contextmanager
-def own_devices(count, folder, *options, prepare=lambda made: None):
-    """Devices of one person. Only the first one sees `folder / "work"`."""
+def own_devices(count, folder, *options, prepare=lambda made: None, variables=()):
+    """Start the devices of one person, with these variables. Only the first one sees `folder / "work"`."""
     (folder / "work").mkdir()
     with devices(count, folder) as (_, made):
         for device in made:
-            device.variables |= FILE_MEANS
+            device.variables.update(variables)
         for device in made[1:]:
             device.hidden = folder / "work"
             device.variables["PATH"] = PATH
         prepare(made)
-        open_mesh(made, *options)
-        for device in made[1:]:
-            made[0].run_ok("mine", device.name)
-            device.run_ok("mine", "d0")
-            wait_for(lambda e=device: made[0].peers()[e.name]["own"] and e.peers()["d0"]["own"], "one owner", *made)
+        open_own_mesh(made, *options)
         yield made
 
 
+def open_own_mesh(made, *options):
+    """Make one mesh of the devices, and give them all to the owner of the first."""
+    open_mesh(made, *options)
+    for device in made[1:]:
+        adopt(made[0], device)
+
+
+def adopt(caller, device):
+    caller.run_ok("mine", device.name)
+    device.run_ok("mine", caller.name)
+    wait_for(
+        lambda: caller.peers()[device.name]["own"] and device.peers()[caller.name]["own"], "one owner", caller, device
+    )
+
+
 @contextlib.contextmanager
-def separate_hosts(count=2, *options, blender=""):
-    """Own devices, outside the temporary folder, each with its own home and temporary folder. Yields the first one's
-    folder, which the others do not see, and the devices."""
+def permanent_folder():
+    """Yield a new folder outside the temporary one, to which meshwit applies other rules than to a user's files."""
+    parent = "/srv" if os.geteuid() == 0 else Path.home()
+    with tempfile.TemporaryDirectory(prefix="meshwit-hosts-", dir=parent) as folder:
+        os.chmod(folder, 0o755)
+        yield Path(folder)
+
+
+def separate_temporary_folder(device):
+    """Keep a device from finding the temporary files of the others."""
+    (device.folder / "tmp").mkdir(exist_ok=True)
+    device.variables["TMPDIR"] = str(device.folder / "tmp")
+
+
+@contextlib.contextmanager
+def separate_hosts(count=2, *options, blender="", variables=()):
+    """Start `own_devices` in a permanent folder. Yields the first one's working folder, and the devices."""
 
     def separate(made):
         for device in made:
             device.blender = blender
-            for variable, name in (("HOME", "user"), ("TMPDIR", "tmp")):
-                (device.folder / name).mkdir()
-                device.variables[variable] = str(device.folder / name)
+            separate_temporary_folder(device)
 
     require_netlab()
-    with (
-        tempfile.TemporaryDirectory(prefix="meshwit-hosts-", dir="/srv") as base,
-        own_devices(count, Path(base), *options, prepare=separate) as made,
-    ):
-        yield Path(base, "work"), made
+    with permanent_folder() as base, own_devices(count, base, *options, prepare=separate, variables=variables) as made:
+        yield base / "work", made
 
 
 class Shell:
-    """A folder in which `each` stands for `meshwit each` with some options."""
+    """A folder in which `each` stands for `meshwit each` with some options.
 
-    def __init__(self, folder, device=None, each="meshwit each"):
+    Without a device, lines run for a user who has no peer, and whose home folder is `user`, beside this folder.
+    """
+
+    def __init__(self, folder, device=None, each="meshwit each", variables=()):
         self.folder, self.device, self._each = folder, device, each
+        self.variables = {"PATH": PATH, "LC_ALL": "C", **dict(variables)}
+        self.account = device.account if device else ordinary_account(folder.parent)
         folder.mkdir(exist_ok=True)
 
     def start(self, line):
-        beside = self.folder.parent
-        alone = {"MESHWIT_HOME": f"{beside}/home", "XDG_CACHE_HOME": f"{beside}/cache", "PYTHONPATH": str(ROOT)}
-        environment = self.device.environment if self.device else os.environ | alone | FILE_MEANS
-        environment |= {"PATH": PATH, "LC_ALL": "C"}
         arguments = ["bash", "-c", f"shopt -s expand_aliases\nalias each=\"$0\" exec='exec '\n{line}", self._each]
-        popen = self.device.popen if self.device else subprocess.Popen
-        pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-        return popen(arguments, cwd=self.folder, env=environment, errors="surrogateescape", **pipes)
+        options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        options |= {"cwd": self.folder, "errors": "surrogateescape"}
+        if self.device:
+            return self.device.popen(arguments, env=self.device.environment | self.variables, **options)
+        (home := self.folder.parent / "user").mkdir(exist_ok=True)
+        set_by_test = {name: value for name, value in os.environ.items() if name.startswith("MESHWIT_") and value}
+        environment = self.account.environment(home) | set_by_test | self.variables
+        return subprocess.Popen(self.account.wrap(arguments), env=environment, **options)
 
     def __call__(self, line, code=0):
         return self.finish(self.start(line), code)

@@ -34,7 +34,10 @@ def ssh(device):
         f"SetEnv HOME={folder} TMPDIR={folder}/t SLURM_CONF={folder}/slurm.conf MESHWIT_BLENDER="
         " SQUEUE_STATES=FAILED SCANCEL_PARTITION=absent\n"
     )
-    private = "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /run && mkdir /run/sshd && exec "$@"', "sh"
+    # sshd needs a user and a folder of its own, which are missing if its package was only unpacked.
+    (folder / "passwd").write_text(Path("/etc/passwd").read_text() + "sshd:x:60999:65534::/run/sshd:/bin/false\n")
+    mounts = f"mount --bind {folder}/passwd /etc/passwd && mount -t tmpfs none /run && mkdir /run/sshd"
+    private = "unshare", "--mount", "sh", "-c", f'{mounts} && exec "$@"', "sh"
     _start(device, *private, shutil.which("sshd"), "-D", "-f", folder / "sshd", port=22)
     client = f"ssh -F none -i {folder}/key -o UserKnownHostsFile={folder}/known -o StrictHostKeyChecking=accept-new"
     return ["ssh", device.host.address, "--ssh", client, "--python", sys.executable, "--slots", "1"]

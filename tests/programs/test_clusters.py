@@ -19,6 +19,7 @@ from meshwit.client.clusters.peer_script import PYTHON_VARIABLE
 from meshwit.client.clusters.scaling import Scaling
 from meshwit.peer.trust.membership import admits
 from meshwit.peer.trust.profile_store import read_membership
+from tests.accounts import Account
 from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 from tests.programs import real_clusters
@@ -39,6 +40,8 @@ def cluster(request, tmp_path_factory):
     if not NEEDS[request.param]:
         pytest.skip(f"needs {request.param}")
     with devices(2, folder := tmp_path_factory.mktemp("c")) as (lab, (home, node)):
+        node.account = Account()  # the servers of a cluster need root, and ssh needs a user that the system knows
+        home.account = Account()
         arguments = getattr(real_clusters, request.param)(node)
         open_mesh([home], "--slots", "1")
         yield lab, home, node, Shell(folder / "work", home), ["cluster", "add", *arguments, "--name", "lab"]

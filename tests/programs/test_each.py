@@ -13,6 +13,7 @@ import pytest
 from meshwit.bench.cores import usable_cores
 from meshwit.client.each.expansion.study_inputs import table_source
 from meshwit.programs.studies import grid_values
+from tests.accounts import with_copies, with_view_and_copies
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -68,6 +69,7 @@ def test_wrong_usage_is_named(alone, line, message):
 
 
 @long
+@with_view_and_copies
 def test_a_study_resumes_from_its_table(elsewhere):
     line = "--grid a=1,2 b=0:1 --collect 'sum== (.+)' 'echo = $(({a} + {b})); echo {#} >> log; test -e ok -o {a} = 1'"
     elsewhere(f"each {line}", 2)
@@ -101,6 +103,7 @@ def test_ffmpeg_converts_clips(elsewhere):
 
 
 @long
+@with_view_and_copies
 def test_scripts_and_python_run_programs_elsewhere(elsewhere):
     (elsewhere.folder / "a.wit").write_text("""
         Job:Main() {
@@ -122,6 +125,7 @@ def test_scripts_and_python_run_programs_elsewhere(elsewhere):
 
 
 @long
+@with_copies
 def test_local_only_dependencies_run_locally(elsewhere):
     done = elsewhere("echo x > ../outer; meshwit each cat ::: ../outer")
     assert done.stdout == "x\n" and "ran in place on this device: run 1 uses ../outer, outside" in done.stderr
@@ -132,6 +136,7 @@ def test_local_only_dependencies_run_locally(elsewhere):
 
 
 @long
+@with_view_and_copies
 def test_a_detached_job_is_listed_and_logged(elsewhere, pair):
     job = elsewhere("each --detach 'echo said {}; touch {}; exit {}' ::: 0 3").stdout.strip()
     wait_for(lambda: pair[0].job(job).get("state") == "completed", "the job ends", *pair)
@@ -141,6 +146,7 @@ def test_a_detached_job_is_listed_and_logged(elsewhere, pair):
 
 
 @long
+@with_view_and_copies
 def test_ctrl_c_kills_runs_and_keeps_their_new_files(elsewhere):
     process = elsewhere.start("exec each 'touch {}; sleep {}' ::: 0 601")
     wait_for(lambda: elsewhere.files().keys() == {"0"} and sleeping("601"), "one has ended, and one runs")
@@ -150,6 +156,7 @@ def test_ctrl_c_kills_runs_and_keeps_their_new_files(elsewhere):
 
 
 @long
+@with_view_and_copies
 def test_programs_that_fork_hang_or_want_a_terminal(elsewhere):
     lines = "'sleep 602 & touch a' 'trap \"\" TERM; setsid sleep 602 & touch b; sleep 602' 'read x < /dev/tty'"
     errors = elsewhere(f"each --timeout 2 ::: {lines}", 3).stderr
@@ -164,6 +171,7 @@ def test_a_gigabyte_of_output_needs_little_memory(elsewhere):
 
 
 @long
+@with_view_and_copies
 def test_a_full_disk_at_home_changes_nothing(elsewhere):
     command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(elsewhere.folder))
     try:

@@ -6,6 +6,7 @@ import textwrap
 
 import pytest
 
+from tests.accounts import with_copies, with_view_and_copies
 from tests.programs.hosts import Shell
 
 pytestmark = pytest.mark.long
@@ -45,6 +46,7 @@ def run(shell, body, main):
 
 
 @pytest.mark.parametrize("case", ANYWHERE)
+@with_view_and_copies
 def test_results_and_files_match_plain_loop(elsewhere, tmp_path, case):
     if case in ("polars", "duckdb"):
         pytest.importorskip(case)
@@ -54,8 +56,9 @@ def test_results_and_files_match_plain_loop(elsewhere, tmp_path, case):
 
 
 @pytest.mark.parametrize("reason", AT_HOME)
+@with_copies
 def test_calls_that_need_more_run_at_home(elsewhere, reason):
-    body = f"time.sleep(0.3)\n{AT_HOME[reason]}\nreturn os.environ['MESHWIT_HOME'].split('/')[-2]"
+    body = f"time.sleep(0.3)\n{AT_HOME[reason]}\nreturn os.environ['MESHWIT_TEST_DEVICE']"
     main = (
         "print(meshwit.Executor(requires='not home').submit(f, 0).exception()); print(*set(meshwit.map(f, range(8))))"
     )
@@ -63,6 +66,7 @@ def test_calls_that_need_more_run_at_home(elsewhere, reason):
     assert reason in lines[0] and lines[-1] == "d0"
 
 
+@with_view_and_copies
 def test_each_call_sees_the_current_files(elsewhere):
     main = """
         pool = meshwit.Executor(requires='not home', max_workers=1)
@@ -73,17 +77,20 @@ def test_each_call_sees_the_current_files(elsewhere):
     assert done.stdout == "['a']\n['bb']\n[]\n"
 
 
+@with_view_and_copies
 def test_many_short_calls_append_once_each_also_if_they_raise(elsewhere):
-    body = "time.sleep(0.005)\nwith open('log', 'a') as f: print(n, os.environ['MESHWIT_HOME'], file=f)\nassert n % 700"
+    body = "time.sleep(0.005)\nwith open('log', 'a') as f: print(n, os.environ['MESHWIT_TEST_DEVICE'], file=f)"
+    body += "\nassert n % 700"
     main = """
         with meshwit.Executor() as pool:
             pool.options(requires='not home').submit(f, 1).result()
             list(pool.map(f, range(2, 700)))
             print(sum(bool(each.exception()) for each in [pool.submit(f, n) for n in range(700, 1500)]))"""
     assert run(elsewhere, body, main).stdout == "2\n"
-    elsewhere("cut -d ' ' -f 1 log | sort -n | diff - <(seq 1499) && test $(grep -c /d1/ log) -gt 1")
+    elsewhere("cut -d ' ' -f 1 log | sort -n | diff - <(seq 1499) && test $(grep -c d1 log) -gt 1")
 
 
+@with_view_and_copies
 def test_a_rewritten_file_that_grew_is_not_appended_to(elsewhere):
     body = "Path('in/3.txt').write_text(''.join(f'{i}\\n' for i in range(3, 12))); time.sleep(1)"
     main = """

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from tests.accounts import with_view_and_copies
 from tests.programs.hosts import Shell
 
 pytestmark = pytest.mark.skipif(not shutil.which("parallel"), reason="needs GNU parallel")
@@ -56,6 +57,7 @@ def test_on_one_device(alone, tmp_path, line):
 
 @pytest.mark.long
 @pytest.mark.parametrize("line", LINES, ids=range(len(LINES)))
+@with_view_and_copies
 def test_on_another_host(elsewhere, tmp_path, line):
     assert_like_parallel(elsewhere, tmp_path, line)
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import os
-import sys
 import tempfile
 import textwrap
 from pathlib import Path
 
 import pytest
 
+from tests.accounts import COPIES
+from tests.mesh.devices import label_devices
 from tests.netlab import require_netlab
-from tests.programs.hosts import Shell, own_devices
+from tests.programs.hosts import Shell, own_devices, separate_temporary_folder
 
 pytestmark = pytest.mark.long
 
@@ -22,7 +23,7 @@ import meshwit
 
 def slowly(n):
     time.sleep(0.2)
-    return f(n), os.environ["MESHWIT_HOME"].split("/")[-2]
+    return f(n), os.environ["MESHWIT_TEST_DEVICE"]
 """
 BOTH = """
 with meshwit.Executor() as pool:
@@ -38,18 +39,19 @@ ONES = "import zarr\ndef ones(path):\n    return zarr.create_array(path, data=za
 def hosts(tmp_path_factory):
     require_netlab()
     folder = tmp_path_factory.mktemp("outside")
-    home, temporary, python = folder / "anna", folder / "tmp", folder / "python"
+    home, temporary = folder / "anna", folder / "tmp"
     home.mkdir(), temporary.mkdir()
-    mounts = "".join(f"mount -t tmpfs none {path}\n" for path in (home, temporary, "/dev/shm"))
-    python.write_text(f'#!/bin/sh\ncase "$3" in up)\n{mounts}esac\nexec {sys.executable} "$@"\n')
-    python.chmod(0o755)
 
     def prepare(made):
+        """Give both devices the same paths, with different contents."""
+        label_devices(made)
         for device in made:
+            separate_temporary_folder(device)
+            device.account.replaced = {str(home): device.user_home, str(temporary): device.variables["TMPDIR"]}
             device.variables |= {"HOME": str(home), "TMPDIR": str(temporary)}
-        made[1].python = str(python)
+        made[1].account.disks = {"/dev/shm": "2G"}
 
-    with own_devices(2, folder, "--slots", "1", prepare=prepare) as made:
+    with own_devices(2, folder, "--slots", "1", prepare=prepare, variables=COPIES) as made:
         yield made
 
 

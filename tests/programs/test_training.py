@@ -9,6 +9,7 @@ import pytest
 
 from meshwit.client.training.process_group import choose_system
 from meshwit.peer.control.views import PeerView
+from tests.accounts import with_copies, with_view_and_copies
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -83,6 +84,7 @@ def test_the_search_finds_what_a_serial_one_finds(elsewhere):
     assert elsewhere(f"python {EXAMPLES}/search.py").stdout == serial != ""
 
 
+@with_view_and_copies
 def test_the_last_checkpoint_of_a_failing_rank_comes_back(elsewhere):
     (elsewhere.folder / "t.py").write_text("with open('state', 'w') as file: file.write('saved')\nraise SystemExit(1)")
     elsewhere("meshwit train --requires 'not home' t.py", 1)
@@ -97,6 +99,7 @@ print(*(sorted((name, os.path.getsize(f"{folder}/{name}")) for name in os.listdi
 """
 
 
+@with_copies
 def test_ranks_get_same_files_or_omissions_are_reported(elsewhere):
     (elsewhere.folder / "t.py").write_text(SHARDS)
     (elsewhere.folder / "conf.json").write_text('{"data": "my shards", "out": "runs/1"}')
@@ -135,6 +138,7 @@ group.destroy_process_group()
 
 
 @pytest.mark.parametrize("writer", [0, 1])
+@with_view_and_copies
 def test_the_files_of_one_rank_reach_the_others(elsewhere, writer):
     (elsewhere.folder / "t.py").write_text(WAITING.format(writer=writer))
     assert elsewhere("echo -n worse | tee best.pt > old.pt; meshwit train t.py").stdout == "better True False\n" * 2
@@ -142,6 +146,7 @@ def test_the_files_of_one_rank_reach_the_others(elsewhere, writer):
 
 
 @needs("torch")
+@with_view_and_copies
 def test_a_barrier_orders_files_as_under_torchrun(elsewhere):
     (elsewhere.folder / "t.py").write_text(BARRIER)
     assert "1 on d0, 1 on d1" in elsewhere("meshwit train t.py").stderr
@@ -189,6 +194,7 @@ assert rank == 0 or not os.path.exists(".s" + "ecret")
         ("out/run/best", "", 100_100, []),
     ],
 )
+@with_copies
 def test_every_file_is_current_after_a_barrier(elsewhere, name, first, others, conflicts):
     elsewhere("mkdir -p torch/distributed data; touch torch/{,distributed/}__init__.py .secret")
     elsewhere(f"cd data; seq {others} | xargs -r touch; sleep {3 * bool(others)}")

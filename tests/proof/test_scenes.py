@@ -32,7 +32,7 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Device, Pat
     with devices(2, folder) as (_, made):
         known = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs"
         for device in made if known.exists() else ():  # else each device finds out itself
-            shutil.copytree(known, device.folder / "cache" / "meshwit" / "programs")
+            shutil.copytree(known, device.cache / "programs")
         made[1].blender = os.environ.get("MESHWIT_BLENDER") or installed_blenders()[0].command[-1]
         made[1].hidden = folder / "artist"
         open_mesh(made)

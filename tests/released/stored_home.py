@@ -30,10 +30,10 @@ KEPT_DAYS: Final = 365
 STEPS: Final = 30
 """Items in each step of the paused job."""
 EXPECTED: Final = "expected.json"
-PLACES: Final = {".config/meshwit": "home", ".cache/meshwit": "cache/meshwit"}
+PLACES: Final = {".config/meshwit": "user/.config/meshwit", ".cache/meshwit": "user/.cache/meshwit"}
 """Folders of a user's home, and what stands for them on a device of the tests."""
-SCORES: Final = "cache/meshwit/bench/scores.json"
-EXPERIENCE: Final = "cache/meshwit/bench/seen_of_jobs.msgpack"
+SCORES: Final = "user/.cache/meshwit/bench/scores.json"
+EXPERIENCE: Final = "user/.cache/meshwit/bench/seen_of_jobs.msgpack"
 
 ALBUM: Final = """
 Job:Album(Int:pages = 6, Blob:cover)

@@ -37,7 +37,7 @@ def calls(device: Member, folder: Path, *names: str) -> tuple[list[str], str]:
     program.write_text(PROGRAM)
     arguments = [sys.executable, str(program), str(folder), *names]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with device.host.popen(arguments, env=device.environment, text=True, **pipes) as process:
+    with device.popen(arguments, env=device.environment, text=True, **pipes) as process:
         try:
             printed, messages = process.communicate(timeout=90)
         finally:

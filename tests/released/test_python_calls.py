@@ -114,7 +114,7 @@ def test_each_version_runs_the_calls_of_the_other(code: dict[str, Path], tmp_pat
         wait_until_all_know([old, new])
         for caller, worker in ((old, new), (new, old)):
             for device in (caller, worker):
-                process = device.host.popen(
+                process = device.popen(
                     [sys.executable, "-c", CALLER, worker.name, str(worker.code / "meshwit"), device.name],
                     env=device.environment | environment(caller.code),
                     cwd=tmp_path,

@@ -171,7 +171,7 @@ def test_a_python_program_uses_the_peer(upgraded: Upgraded, tmp_path: Path) -> N
     device = upgraded.device
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)
-    device.host.run([sys.executable, str(program)], env=device.environment, stdin=subprocess.DEVNULL)
+    device.host.run(device.wrap([sys.executable, str(program)]), env=device.environment, stdin=subprocess.DEVNULL)
     assert "FromPython" in {each["name"] for each in device.asked("jobs")["jobs"]}
 
 
@@ -192,7 +192,7 @@ def test_a_second_peer_of_the_device_works_with_the_first(upgraded: Upgraded) ->
         return {each["name"] for each in device.asked("peers", "--on", "old")["peers"] if each["state"] == "alive"}
 
     words = [sys.executable, "-m", "meshwit", "peers", "--watch", "--json", "--on", "old"]
-    with device.host.popen(words, env=device.environment, stdout=subprocess.PIPE, text=True) as watching:
+    with device.popen(words, env=device.environment, stdout=subprocess.PIPE, text=True) as watching:
         assert watching.stdout is not None
         time.sleep(2.0)  # it prints nothing before the first event
         device.run_ok("up", "--background", "--name", "beside", "--slots", "1")

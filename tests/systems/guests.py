@@ -18,6 +18,7 @@ import pytest
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
+from tests.accounts import Account
 from tests.mesh.devices import ROOT, Device
 from tests.netlab import Host
 
@@ -51,6 +52,7 @@ class Guest(Device):
 
     def __init__(self, host: Host, folder: Path, name: str) -> None:
         super().__init__(host, folder, name)
+        self.account = Account()  # the emulated systems are installed for root
         self.import_paths = [ROOT]
 
     def path(self, path: Path) -> str:

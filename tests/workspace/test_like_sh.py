@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 
 from meshwit.workspace.commits import undo
+from tests.accounts import COPIES, PATH, pin_default_folders
 from tests.mesh.devices import ROOT
 from tests.netlab import require_netlab
-from tests.programs.hosts import FILE_MEANS, PATH, separate_hosts
+from tests.programs.hosts import separate_hosts
 from tests.released.releases import FOLDER, Release
 from tests.workspace import generated_jobs as jobs
 
@@ -85,7 +86,7 @@ def _differences(expected, found):
 @contextlib.contextmanager
 def one_device(folder, monkeypatch, code=ROOT):
     monkeypatch.setenv("MESHWIT_HOME", str(folder / "home"))
-    variables = {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONPATH": str(code), **FILE_MEANS}
+    variables = {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONPATH": str(code), **COPIES}
     with contextlib.closing(Comparison(folder, os.environ | variables, here=True)) as comparison:
         yield comparison
 
@@ -112,9 +113,10 @@ def names_unseen_absolute_path(kind, command):
 @pytest.mark.parametrize("seeds", [range(1000, 1025), range(1000)], ids=["few", "all"])
 def test_two_hosts_lose_nothing(monkeypatch, seeds):
     require_netlab()
-    with separate_hosts() as (folder, (caller, _)):
-        monkeypatch.setenv("MESHWIT_HOME", str(caller.home))
-        with contextlib.closing(Comparison(folder, caller.environment, caller.host.popen, here=False)) as comparison:
+    with separate_hosts(variables=COPIES) as (folder, (caller, _)):
+        caller.variables |= pin_default_folders(caller.user_home)
+        monkeypatch.setenv("XDG_STATE_HOME", caller.variables["XDG_STATE_HOME"])
+        with contextlib.closing(Comparison(folder, caller.environment, caller.popen, here=False)) as comparison:
             check(comparison, seeds, names_unseen_absolute_path)
         assert comparison.devices["d1"] > len(seeds) / 10
 

@@ -15,12 +15,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.accounts import COPIES, with_copies, with_view_and_copies
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("bash"), reason="needs GNU tools")
 long = pytest.mark.long
+only_copies = pytest.mark.parametrize("shell", ["alone, copies", "mesh, copies"], indirect=True)
+with_and_without_peers = pytest.mark.parametrize("shell", ["alone", "mesh"], indirect=True)
 SIX = "for n in 1 2 3 4 5 6; do echo text $n > $n.txt; done"
 
 
@@ -31,20 +34,23 @@ def hosts():
         yield made
 
 
-def make_shell(base, device=None):
+def make_shell(base, device=None, variables=()):
     (base / "project").mkdir()
     (base / "project/sub").mkdir()
-    return Shell(base / "project/sub/work", device)
+    return Shell(base / "project/sub/work", device, variables=variables)
 
 
 @pytest.fixture
-def mesh(hosts):
-    return make_shell(Path(tempfile.mkdtemp(dir=hosts[0])), hosts[1][0])
+def mesh(hosts, overrides):
+    return make_shell(Path(tempfile.mkdtemp(dir=hosts[0])), hosts[1][0], overrides)
 
 
-@pytest.fixture(params=["alone", pytest.param("mesh", marks=long)])
+@pytest.fixture(params=["mesh", "alone, copies", "mesh, copies"])
 def shell(request, tmp_path):
-    return request.getfixturevalue("mesh") if request.param == "mesh" else make_shell(tmp_path)
+    """In a mesh, some runs use the view of the caller's device and some that of the other one."""
+    made = request.getfixturevalue("mesh") if "mesh" in request.param else make_shell(tmp_path)
+    made.variables |= COPIES if "copies" in request.param else {}
+    return made
 
 
 def script(shell, code, name="s.py"):
@@ -73,6 +79,7 @@ def test_files_that_are_moved_out_arrive(shell, archive):
         'python3 -c "import os; os.system(\\"my\\" + \\"tool 2>&-\\")" <{} | gzip >{}.gz && rm {}',
     ],
 )
+@with_copies
 def test_a_run_that_lacks_a_program_does_not_count(mesh, line):
     mesh(f"{SIX}; mkdir ../bin; printf '#!/bin/sh\\nrev' > ../bin/mytool; chmod +x ../bin/mytool")
     done = mesh(f"PATH=$PWD/../bin:$PATH; each 'sleep 0.5; {line}' ::: *.txt; zcat *.gz")
@@ -89,13 +96,15 @@ def test_a_run_that_lacks_a_program_does_not_count(mesh, line):
         "os.system(f'exec 2>&-; mkdir -p {to} && cp {name} {to}') and sys.exit(3)",
     ],
 )
+@with_view_and_copies
 def test_results_outside_the_copy_arrive_here(mesh, code):
     script(mesh, f"to = os.path.expanduser('~/{mesh.folder.parents[2].name}')\n{code}")
     assert mesh(f"{SIX}; each python3 s.py ::: *.txt >&2; ls ~/{mesh.folder.parents[2].name} | wc -l").stdout == "6\n"
 
 
 @long
-@pytest.mark.parametrize("line", ["touch $(printenv HOME)/.cache/{} $(mktemp)", "unshare -m mount -t tmpfs {} ."])
+@pytest.mark.parametrize("line", ["touch $(printenv HOME)/.cache/{} $(mktemp)", "unshare -rm mount -t tmpfs {} ."])
+@with_copies
 def test_caches_and_containers_work_on_other_devices(mesh, line):
     done = mesh(f"mkdir -p ~/.cache; seq 8 | each 'sleep 0.5; {line}'")
     assert " on d1" in done.stderr and "repeated" not in done.stderr
@@ -103,6 +112,7 @@ def test_caches_and_containers_work_on_other_devices(mesh, line):
 
 @long
 @pytest.mark.parametrize("setup", ["export PYTHONPATH=$PWD/../src", "export PYTHONHOME= PYTHONPATH=../src"])
+@with_copies
 def test_a_failing_device_does_not_drain_the_queue(mesh, setup):
     mesh("mkdir ../src; echo 'import time; time.sleep(0.2)' > ../src/mylib.py; echo 'import mylib' > s.py")
     done = mesh(f"{setup}; seq 30 | each python3 s.py")
@@ -112,6 +122,7 @@ def test_a_failing_device_does_not_drain_the_queue(mesh, setup):
 
 
 @long
+@with_copies
 def test_locally_reproduced_failure_is_final(mesh):
     done = mesh("seq 30 | each 'sleep 0.3; echo {} >> log; false'", 30)
     assert " on d1" in done.stderr and sorted(map(int, mesh.files()["log"].split())) == list(range(1, 31))
@@ -208,7 +219,7 @@ def test_a_log_that_runs_read_is_complete(shell, log):
 @long
 @pytest.mark.parametrize("action", ["os.link(big, '../archive/big')", "os.rename(big, '../archive/big')"])
 def test_a_file_that_leaves_the_copy_has_its_content(tmp_path, action):
-    shell = make_shell(tmp_path)
+    shell = make_shell(tmp_path, variables=COPIES)
     script(shell, f"big = 'b' + 'ig'\nif not os.path.exists('../archive/big'): {action}\ntime.sleep(600)")
     process = shell.start("mkdir ../archive; seq 6000000 | tee ../expected > big; exec each python3 s.py ::: 1")
     archived = shell.folder.parent / "archive/big"
@@ -259,8 +270,12 @@ def test_a_scratch_name_works_in_parallel(shell, ending):
 
 
 @long
-def test_moves_links_and_attributes_match_shell(shell):
-    shell(f"{SIX}; mkdir o; truncate -s 40M 1.txt; chown 12:34 1.txt 2.txt || true")
+def test_moves_links_and_attributes_match_shell(shell, monkeypatch):
+    monkeypatch.setattr(shell.account, "groups", [34])
+    shell(f"{SIX}; mkdir o; truncate -s 40M 1.txt")
+    if os.geteuid() == 0:
+        for name in ("1.txt", "2.txt"):
+            os.chown(shell.folder / name, 12, 34)
     os.setxattr(shell.folder / "2.txt", "user.tag", b"kept")
     before = [(shell.folder / f"{n}.txt").stat() for n in (1, 2)]
     shell("each mv {} o/ ::: 1.txt 2.txt; each ln {} o/ ::: 3.txt; each chgrp 34 ::: 4.txt; each chmod 600 ::: 5.txt")
@@ -285,6 +300,7 @@ def test_a_retry_continues_from_its_checkpoint(shell):
 
 
 @long
+@only_copies
 def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
     count = 4 if shell.device else 2
     script(
@@ -301,6 +317,7 @@ def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
 
 
 @long
+@only_copies
 def test_no_repeat_fails_the_run_instead(shell, tmp_path):
     script(shell, f"print(name, file=open({str(tmp_path / 'sent')!r}, 'a')); shutil.move(name, '../' + name)")
     done = shell(f"{SIX}; each --no-repeat python3 s.py ::: *.txt", 6)
@@ -310,7 +327,7 @@ def test_no_repeat_fails_the_run_instead(shell, tmp_path):
 
 @long
 def test_a_folder_that_is_too_large_to_copy_is_used_in_place(tmp_path):
-    shell = make_shell(tmp_path)
+    shell = make_shell(tmp_path, variables=COPIES)
     done = shell(
         "seq -f %g.in 21000 | xargs touch; each 'echo {} > scratch; sleep 0.2; cat scratch; ls | wc -l' ::: 1 2"
     )
@@ -371,6 +388,7 @@ def test_folders_have_their_times(shell, line):
 
 
 @long
+@with_view_and_copies
 def test_functions_see_folder_times_and_write_caller_paths(mesh):
     (mesh.folder / "p.py").write_text(
         "import glob, os, time, meshwit\n"
@@ -408,8 +426,9 @@ def test_resume_after_a_correction_goes_by_number(tmp_path):
 
 @long
 @pytest.mark.parametrize("option", ["", "--no-repeat"])
-def test_git_works_in_its_repository(tmp_path, option):
-    shell = make_shell(tmp_path)
+@with_view_and_copies
+def test_git_works_in_its_repository(tmp_path, option, overrides):
+    shell = make_shell(tmp_path, variables=overrides)
     shell("git init -q; git -c user.name=n -c user.email=n commit -q --allow-empty -m first")
     done = shell(f"each {option} 'git log --format=%s # {{}}' ::: 1 2 3 4 5 6")
     assert done.stdout == "first\n" * 6 and "in place" not in done.stderr
@@ -431,6 +450,7 @@ def test_an_input_stays_if_its_reader_is_killed(shell, command):
 
 
 @long
+@with_and_without_peers
 @pytest.mark.parametrize("view", ["on", "off"])
 @pytest.mark.parametrize("rest", ["(sleep 60; echo b) >> {} &", "(sleep 60; echo b >> {}) &", "(sleep 60; echo b) &"])
 def test_a_run_fails_if_its_background_work_is_cut_short(shell, view, rest):
@@ -442,6 +462,7 @@ def test_a_run_fails_if_its_background_work_is_cut_short(shell, view, rest):
 
 
 @long
+@with_and_without_peers
 @pytest.mark.parametrize("view", ["on", "off"])
 def test_a_run_may_leave_its_server_running(shell, view):
     server = "python3 -u -m http.server -b 127.0.0.1 0 > {} & until test -s {}; do sleep 0.1; done"
