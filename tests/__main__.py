@@ -9,20 +9,13 @@ several hours, needs an otherwise idle machine, and continues after a failure.
 import os
 import subprocess
 import sys
-import tempfile
 from datetime import date
-from pathlib import Path
 
 CORES = os.cpu_count() or 1
 WORKERS = min(6, CORES + 1)
 """One more than there are cores, because many tests wait for timeouts."""
 PYTEST = ("pytest", "-q", "-n", str(WORKERS), "--dist", "loadfile", "--max-worker-restart", "0")
-CHECKS = (
-    ("ruff", "check", "."),
-    ("ruff", "format", "--check", "."),
-    ("mypy",),
-    (*PYTEST, "--durations", "10"),
-)
+STYLE_CHECKS = (("ruff", "check", "."), ("ruff", "format", "--check", "."))
 
 SEEDS = ("--seed", str(date.today().toordinal() * 10_000), "--processes", str(CORES), "--seeds")
 """Each day plays seeds of its own; the printed command plays them again."""
@@ -38,17 +31,11 @@ LONG_CHECKS = (
 )
 
 
-def run(tool: str, *arguments: str) -> int:
-    """Run one check; its exit code.
-
-    The tests start thousands of Python processes. They find compiled modules even where none may be written beside the
-    sources.
-    """
-    compiled = Path(tempfile.gettempdir()) / f"meshwit-tests-compiled-{Path.home().name}"  # others cannot write there
-    environment = os.environ | {"PYTHONPYCACHEPREFIX": str(compiled)}
-    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+def start(tool: str, *arguments: str, stdout: int | None = None) -> subprocess.Popen[bytes]:
+    """Start one check. It may write bytecode, because the tests start thousands of Python processes."""
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     print(f"== {tool} {' '.join(arguments)}", flush=True)
-    return subprocess.call([sys.executable, "-m", tool, *arguments], env=environment)
+    return subprocess.Popen([sys.executable, "-m", tool, *arguments], env=environment, stdout=stdout)
 
 
 def main() -> int:
@@ -56,12 +43,15 @@ def main() -> int:
     extra = sys.argv[1:]
     if "--long" in extra:
         extra.remove("--long")
-        codes = [run(*check, *(extra if check[0] == "pytest" else ())) for check in LONG_CHECKS]
+        codes = [start(*check, *(extra if check[0] == "pytest" else ())).wait() for check in LONG_CHECKS]
         return next(filter(None, codes), 0)
-    for check in CHECKS:
-        if code := run(*check, *(extra if check[0] == "pytest" else ())):
+    for check in STYLE_CHECKS:
+        if code := start(*check).wait():
             return code
-    return 0
+    # mypy leaves a core idle. A collection uses it to compile the test modules, which every worker would do otherwise.
+    with start("pytest", "--collect-only", *extra, stdout=subprocess.DEVNULL):
+        code = start("mypy").wait()
+    return code or start(*PYTEST, "--durations", "10", *extra).wait()
 
 
 if __name__ == "__main__":

@@ -111,7 +111,9 @@ def main():
     check(libc.unshare(CLONE_NEWNS), "a mount namespace")
     mount("none", "/", flags=MS_REC | MS_PRIVATE)
     replace_system_files(settings["has_fuse"], settings["disabled"])
+    umask = os.umask(0o022)  # the user must be able to pass the mount points
     arrange_folders(settings)
+    os.umask(umask)
     if os.path.isdir(folder):
         os.chdir(folder)  # the process is still in the mount that was covered
     for descriptor in range(3):

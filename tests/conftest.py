@@ -11,7 +11,6 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from types import FunctionType
@@ -21,10 +20,10 @@ from hypothesis import HealthCheck, settings
 
 from tests import accounts
 
-pytest_plugins = ["tests.portability"]
+pytest_plugins = ["pytester", "tests.portability", "tests.selection"]
 
 HANG_S = 900
-"""A test that takes longer ends its process with the stacks of all threads. Long checks have no limit."""
+"""A test that takes longer ends its process with the stacks of all threads. Tests outside CI have no limit."""
 _STDERR = pytest.StashKey[int]()
 
 
@@ -32,20 +31,6 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
     settings.load_profile("seeded")
     config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Of a test marked `sample(n)`, n evenly spaced cases run by default. The others are marked `long`."""
-    sampled = defaultdict(list)
-    for item in items:
-        if marker := item.get_closest_marker("sample"):
-            sampled[item.nodeid.partition("[")[0], marker.args[0]].append(item)
-    for (_, count), cases in sampled.items():
-        kept = {index * len(cases) // count for index in range(count)}
-        for index, case in enumerate(cases):
-            if index not in kept:
-                case.add_marker(pytest.mark.long)
 
 
 def pytest_collection_finish() -> None:
@@ -91,7 +76,7 @@ def _loaded_module(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if not item.get_closest_marker("long"):
+    if not any(map(item.get_closest_marker, ("very_long", "rare"))):
         faulthandler.dump_traceback_later(HANG_S, exit=True, file=item.config.stash[_STDERR])
 
 

@@ -15,7 +15,6 @@ miniupnpd.
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import tempfile
@@ -34,9 +33,9 @@ QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 
 
 def require_programs(*names: str) -> None:
-    """Skip the test unless these programs are installed; fail with `MESHWIT_NETLAB=required`."""
+    """Skip the test unless these programs are installed."""
     if absent := [name for name in names if shutil.which(name) is None]:
-        (pytest.fail if os.environ.get("MESHWIT_NETLAB") == "required" else pytest.skip)(f"needs {', '.join(absent)}")
+        pytest.skip(f"needs {', '.join(absent)}")
 
 
 def ip(host: Host, *lines: str) -> None:

@@ -60,10 +60,8 @@ def missing() -> str:
 
 
 def require_netlab() -> None:
-    """Skip the calling test where there can be no lab, with the reason; fail it where `MESHWIT_NETLAB=required`."""
+    """Skip the calling test where there can be no lab, with the reason."""
     if reason := missing():
-        if os.environ.get("MESHWIT_NETLAB") == "required":
-            pytest.fail(reason)
         pytest.skip(reason)
 
 

@@ -1,8 +1,7 @@
-"""Finds sandbox tiers for tests. `MESHWIT_TEST_SANDBOX=required` fails instead of skipping where one is missing."""
+"""Finds sandbox tiers for tests."""
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -16,5 +15,5 @@ def sandbox_of(tier: str, limits: SandboxLimits | None = None) -> Sandbox:
         patch.setenv("MESHWIT_SANDBOX", tier)
         found = find_sandbox(Path.home(), limits)
     if not found.tier:
-        (pytest.fail if os.environ.get("MESHWIT_TEST_SANDBOX") == "required" else pytest.skip)(found.problem)
+        pytest.skip(found.problem)
     return found

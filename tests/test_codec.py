@@ -20,6 +20,8 @@ from hypothesis import strategies as st
 from meshwit.codec import DEPTH_MAX, INLINE_BYTES_MAX, Codec, CodecError, WireType, select_unread
 from meshwit.files.blob_store import BlobStore
 
+pytestmark = pytest.mark.also_in("lowest")
+
 codec = Codec()
 
 scalars = (

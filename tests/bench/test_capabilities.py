@@ -22,6 +22,8 @@ from meshwit.system.macos import MacOS
 from meshwit.system.posix import Posix
 from meshwit.system.windows import Windows
 
+pytestmark = pytest.mark.also_in("lowest")
+
 
 class NVMLError(Exception):
     """An error as NVML raises it."""

@@ -15,6 +15,8 @@ from meshwit.system import SYSTEM
 from meshwit.system.linux import graphical_session, last_read_s
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.also_in("lowest")
+
 AT_REST = DeviceLoad(busy_cores=0.1, cores=8, memory_available=2**33, plugged_in=True)
 
 

@@ -14,6 +14,8 @@ from cli_process import ROOT, environment
 
 from tests.portability import needs_posix
 
+pytestmark = pytest.mark.also_in("lowest")
+
 COMMANDS = ("run", "check", "fmt", "activities", "new", "version")
 
 

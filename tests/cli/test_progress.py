@@ -14,6 +14,8 @@ from meshwit.cli.output.show_progress import LiveProgress
 from meshwit.cli.output.terminal import format_duration, one_line, sanitize
 from meshwit.lang.control import Failure
 
+pytestmark = pytest.mark.also_in("lowest")
+
 FILM = [
     events.JobStarted(at=0.0, job="Film", workers=2),
     events.StatementReached(at=0.1, line=3, text="Grid.ForEach(frame in frames)"),

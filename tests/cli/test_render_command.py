@@ -17,6 +17,7 @@ from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import scene_with, write_image
 from tests.proof.table import frames
+from tests.selection import skip_as_not_applicable
 
 __all__ = ["real_blender"]
 
@@ -65,12 +66,13 @@ def test_replaced_frames_are_reported(blend):
 
 
 @pytest.mark.long
+@pytest.mark.only_in("bpy")
 def test_frame_is_saved_under_project_root(tmp_path):
     def into_project(bpy):
         bpy.context.scene.render.filepath = "{project_root}/renders/{project_name}_"
 
     if installed_blenders()[0].version < (5, 3):
-        pytest.skip("needs Blender 5.3")
+        skip_as_not_applicable("needs Blender 5.3")
     blend = new_scene(tmp_path / "shots" / "a.blend", into_project)
     (tmp_path / ".blender_project").mkdir()
     (tmp_path / ".blender_project" / "project.toml").write_text('schema_version = 1\nname = "Spring"\n')

@@ -51,7 +51,10 @@ def test_similar_arguments_differ():
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("module", "value"),
-    [("pandas", "DataFrame({'a': [N], 'b': ['x']})"), ("torch", "nn.ParameterList([torch.full((3,), N + 0.5)])")],
+    [
+        ("pandas", "DataFrame({'a': [N], 'b': ['x']})"),
+        pytest.param("torch", "nn.ParameterList([torch.full((3,), N + 0.5)])", marks=pytest.mark.only_in("torch")),
+    ],
 )
 def test_fingerprint_is_stable_across_processes(module, value):
     pytest.importorskip(module)

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.only_in("lowest")
+
 SCRIPT = Path(__file__).with_name("futures_conformance.py")
 TESTS_MIN = 30
 

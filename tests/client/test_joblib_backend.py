@@ -21,6 +21,8 @@ import meshwit
 from meshwit.client import session as client
 from tests import importable
 
+pytestmark = pytest.mark.also_in("lowest")
+
 ROOT = Path(__file__).parents[2]
 
 

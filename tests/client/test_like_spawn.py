@@ -12,6 +12,8 @@ import pytest
 
 from tests.client.program import like_spawn
 
+pytestmark = pytest.mark.also_in("lowest")
+
 ROOT = Path(__file__).parents[2]
 
 

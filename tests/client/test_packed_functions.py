@@ -10,6 +10,8 @@ import pytest
 
 from meshwit.pycall.packed_functions import PackedFunctions
 
+pytestmark = pytest.mark.also_in("lowest")
+
 PROGRAM = """
 FACTOR = 2
 TABLE = [1]

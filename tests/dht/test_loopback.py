@@ -6,11 +6,14 @@ import asyncio
 import random
 import time
 
+import pytest
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from meshwit.dht.directory import Directory
 from meshwit.model.ids import PeerId, peer_id
+
+pytestmark = pytest.mark.also_in("lowest")
 
 
 class Key:

@@ -108,6 +108,7 @@ print(*(output.get("text", "") for cell in book.cells for output in cell.outputs
 """
 
 
+@pytest.mark.main_path
 def test_a_notebook_takes_its_packages_and_data_along(lab, caller):
     install(caller.packages, "units", "2.0", code="FACTOR = 1000")
     install(caller.packages, "model", "1.0", "units", code="import units\ndef scale(x): return x * units.FACTOR")

@@ -24,7 +24,7 @@ def print_figures(capsys):
     return tell
 
 
-@pytest.mark.long
+@pytest.mark.very_long
 def test_random_jobs_survive_peer_failures(tmp_path, print_figures):
     figures = examine(tmp_path, JOBS, seed=1)
     print_figures(figures)

@@ -86,6 +86,7 @@ def each(site, folder, *options):
     return finish(start(site, folder, "each", "--borrow", *options, "sh work.sh {} {.}.out", ":::", *INPUTS))
 
 
+@pytest.mark.main_path
 def test_each_borrows_and_both_meshes_get_the_receipt(partners, tmp_path):
     prepare(tmp_path)
     plan, _ = each(partners[0], tmp_path, "--plan")

@@ -93,6 +93,7 @@ def test_one_pairing_serves_both_meshes_and_survives_restarts(in_lab):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_links_fail_over_between_boards(in_lab, monkeypatch):
     async def test(lab):
         first, second, borrower, lender = await meshes(lab, "first second borrower lender")

@@ -55,6 +55,7 @@ def test_attack_a_borrower_sends_pickles_and_hidden_calls(in_lab):
 
 
 @pytest.mark.parametrize("tier", ["bubblewrap", "landlock"])
+@pytest.mark.main_path
 def test_attack_a_borrower_opens_files_and_connections(in_lab, tmp_path, monkeypatch, tier):
     monkeypatch.setenv("MESHWIT_SANDBOX", tier)
     (secret := tmp_path / "secret").write_text("private")

@@ -55,6 +55,7 @@ def test_a_call_has_the_files_and_python_of_its_caller(away, desk):
 
 
 @long
+@pytest.mark.main_path
 def test_a_script_runs_the_callers_programs_on_both_devices(both, desk):
     call = 'Program.Run("sleep 0.3; mine {} > ~/from{}", i)'
     script = f"Job:Main() {{ MapCollection:rows = Grid.ForEach(i in Int.Range(1, 13)) => {call}; Return(rows); }}"
@@ -169,6 +170,7 @@ def test_explain_lists_reads_writes_and_repeats(both):
 
 
 @long
+@pytest.mark.main_path
 def test_a_device_without_fuse_uses_copies_and_says_why():
     with desk_of(
         3,

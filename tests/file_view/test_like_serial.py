@@ -26,7 +26,9 @@ def compare(desk, seeds, *, here):
     return report["counts"]
 
 
-@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(1000), marks=long)], ids=["few", "all"])
+@pytest.mark.parametrize(
+    "seeds", [range(8), pytest.param(range(1000), marks=pytest.mark.very_long)], ids=["few", "all"]
+)
 def test_one_device_equals_a_serial_run(seeds):
     with desk_of(1, has_peers=False) as desk:
         counts = compare(desk, seeds, here=True)
@@ -35,7 +37,9 @@ def test_one_device_equals_a_serial_run(seeds):
 
 
 @long
-@pytest.mark.parametrize("seeds", [range(1000, 1040), range(1000)], ids=["few", "all"])
+@pytest.mark.parametrize(
+    "seeds", [range(1000, 1040), pytest.param(range(1000), marks=pytest.mark.very_long)], ids=["few", "all"]
+)
 def test_two_hosts_equal_a_serial_run(seeds):
     with desk_of(2, "--slots", "1", variables={} if len(seeds) == 1000 else NO_RECALL) as desk:
         counts = compare(desk, seeds, here=False)

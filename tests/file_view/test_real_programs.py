@@ -86,6 +86,7 @@ def test_a_script_in_an_active_environment(both):
 
 
 @needs("transformers", "torch")
+@pytest.mark.rare("a model from Hugging Face")
 def test_a_cached_model_with_the_hub_offline(both, desk):
     hub = pytest.importorskip("huggingface_hub")
     try:

@@ -107,6 +107,7 @@ EVENTS = (
 
 @pytest.mark.parametrize("event", EVENTS)
 @pytest.mark.parametrize("name", KINDS)
+@pytest.mark.main_path(event=submitter_killed)
 def test_results_match_undisturbed_run(mesh, kind_named, name, event):
     kind, shell = kind_named(name), mesh.shell()
     kind.place(shell.folder)

@@ -170,6 +170,7 @@ def test_answers_of_a_server_are_not_reused(shell):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_after_a_crash_each_call_has_run_once(shell):
     source = """
         def square(n):
@@ -234,6 +235,7 @@ def test_many_items_large_values_and_none(shell):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_maps_continue_without_their_submitter(shell, hosts):
     home, other = hosts[1]
     info = shell.folder / "site-packages/lab-1.0.dist-info"

@@ -59,6 +59,7 @@ def test_cancelled_render_resumes_on_another_device(mesh, laptop, tmp_path):
     assert sorted(os.listdir(tmp_path)) == ["all", "part"]
 
 
+@pytest.mark.main_path
 def test_an_edit_stays_and_undo_restores_the_replaced_frames(mesh, laptop):
     red, out = rendered_alone(moving_scene(laptop.folder)), laptop.folder / "out"
     laptop("meshwit render s.blend")

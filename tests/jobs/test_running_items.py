@@ -64,6 +64,7 @@ def scene(mesh, tmp_path):
 
 
 @pytest.mark.parametrize("option", ["", "--detach"])
+@pytest.mark.main_path
 def test_runs_of_each(scene, option):
     scene.program('echo "start $1"; [ $1 = bad ] && exit 3', 'echo $1 > $1.txt; echo "end $1"')
     scene.open("good")

@@ -62,6 +62,7 @@ def bring_back(devices):
     wait_until_all_know(devices)
 
 
+@pytest.mark.main_path
 def test_a_training_restarts_without_its_submitter(shell, hosts):
     home, other = hosts[1]
     job, said = start(shell, 10)

@@ -13,6 +13,7 @@ from tests.mesh.devices import wait_for
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.main_path
 def test_two_sites_connect_through_meeting_point(tmp_path):
     with sites(tmp_path, hub="cloud", a="loud", b="office") as (lab, (hub, a, b)):
         meet_at(hub, [a], "--public-address", lab.routers["hub"].address, "--when", "never")
@@ -47,6 +48,7 @@ def test_a_punched_link_outlives_the_leading_relay(tmp_path):
         assert len(notes.began()) == 40 and notes.began().total() < 50  # two leaders would run each item twice
 
 
+@pytest.mark.main_path
 def test_two_homes_meet_by_codes_and_again_after_a_restart(tmp_path):
     with sites(tmp_path, a="home:2", b="home") as (lab, (a, second, b)):
         a.up("--new", "--public-address", lab.routers["a"].address)

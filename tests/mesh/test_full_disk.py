@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh.devices import Device, devices, open_mesh, wait_for
+from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.mesh.test_remote_functions import results
 from tests.netlab import command, require_netlab
 
@@ -36,6 +36,7 @@ def two(tmp_path: Path) -> Iterator[list[Device]]:
         command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(cache))
         try:
             made[1].remember_scores()
+            label_devices(made)
             open_mesh(made)
             made[0].run_ok("mine", "d1")
             made[1].run_ok("mine", "d0")

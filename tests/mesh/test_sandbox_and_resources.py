@@ -83,6 +83,7 @@ def sandboxes(device: Device) -> list[Path]:
     return list(device.folder.glob("cache/meshwit/blobs/sandboxes/*"))
 
 
+@pytest.mark.main_path
 def test_functions_of_another_person_run_in_the_sandbox(pair, tier):
     text = """
 import beside, numpy
@@ -180,6 +181,7 @@ show(*map(where, ["sandbox and bash>=3", "mine and bash", "bash>=99", "no-such-t
     )
 
 
+@pytest.mark.main_path
 def test_each_task_has_its_own_gpu_or_licence(pair):
     text = """
 def hold(name, meet):

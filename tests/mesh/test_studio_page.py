@@ -55,6 +55,7 @@ def take_screenshots(page, file):
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), file
 
 
+@pytest.mark.main_path
 def test_a_guest_uploads_a_scene_and_downloads_its_frames(studio, tmp_path):
     device, _, guest, _ = studio
     write_image(tmp_path / "shot" / "textures" / "wood.png", "red")

@@ -10,7 +10,10 @@ from meshwit.lazy import is_installed
 from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
-pytestmark = pytest.mark.skipif(not is_installed("torch"), reason="torch is not installed")
+pytestmark = [
+    pytest.mark.skipif(not is_installed("torch"), reason="torch is not installed"),
+    pytest.mark.only_in("torch"),
+]
 PROGRAM = """
 import copy, json, joblib, meshwit, torch
 

@@ -15,6 +15,7 @@ from tests.programs.hosts import Shell, own_devices
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_update_during_job_and_rollback(tmp_path, monkeypatch):
     require_netlab()
     monkeypatch.chdir(tmp_path)

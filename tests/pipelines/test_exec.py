@@ -67,12 +67,14 @@ def compare(shell, line, prefix):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", LINES | VIEW_LINES)
+@pytest.mark.main_path
 def test_in_a_view(shell, name):
     compare(shell, (LINES | VIEW_LINES)[name], 'meshwit exec --requires peer=="d1"')
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", LINES)
+@pytest.mark.main_path
 def test_in_a_copy(shell, name):
     compare(shell, LINES[name], 'env MESHWIT_FILE_VIEW=off meshwit exec --requires peer=="d1"')
 

@@ -87,6 +87,7 @@ def test_without_a_view(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_sub_makes_share_the_jobserver_and_both_devices(desk, shell):
     (shell.folder / "where").write_text(f"date +%s.%N; sleep 1; date +%s.%N; {WHERE}")
     (shell.folder / "nested").write_text("make $1.1 $1.2 $1.3\n")
@@ -165,6 +166,7 @@ def test_cmake(shell):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", PROJECTS)
+@pytest.mark.rare("the sources of other projects")
 def test_third_party_project(shell, name):
     archive = next(Path(os.environ.get("MESHWIT_TEST_SOURCES", shell.folder)).glob(f"{name}_*.orig.tar.?z"), None)
     if archive is None:

@@ -155,9 +155,9 @@ def test_a_few_edits_give_no_stale_result(desk):
     assert compare_with_shell(desk, 100, IGNORE_TIMES[::3] + OTHERS[::9], rounds=1)
 
 
-@long
 @needs_tools
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.very_long
 def test_a_thousand_edits_give_no_stale_result(desk, seed):
     scripted = [command for command in IGNORE_TIMES if re.search("tool|main|native", command)]
     assert compare_with_shell(desk, seed, IGNORE_TIMES + OTHERS + 2 * scripted, rounds=10) > 60
@@ -166,6 +166,7 @@ def test_a_thousand_edits_give_no_stale_result(desk, seed):
 @long
 @needs_tools
 @pytest.mark.parametrize("place", ["--here", AWAY])
+@pytest.mark.main_path
 def test_times_and_earlier_outputs_cause_no_miss(desk, place):
     batch = CaseBatch(desk, f"hits{len(place)}", IGNORE_TIMES)
     assert not any(batch.run(place))
@@ -382,6 +383,7 @@ def test_other_requirements_are_a_miss(shell):
 
 
 @long
+@pytest.mark.main_path
 def test_a_miss_is_explained_and_a_restore_is_undone(shell):
     line = f"each -k '{MARK}; cat {{}} > {{}}.out' ::: a b"
     first = shell(f"echo 1 > a; echo 2 > b; {line}").stdout.split()
@@ -445,6 +447,7 @@ def test_session_variables_count_when_they_are_read_without_a_name(shell):
 
 
 @long
+@pytest.mark.main_path
 def test_damaged_and_evicted_entries_are_misses(shell, desk):
     def damage(store):
         for path in list_stored(desk, store):

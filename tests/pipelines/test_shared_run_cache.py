@@ -14,6 +14,7 @@ from tests.programs.hosts import Shell, adopt
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_only_own_devices_share_results(tmp_path):
     require_views()
     with devices(2, tmp_path) as (_, made):

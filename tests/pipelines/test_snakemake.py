@@ -54,6 +54,7 @@ def find_sleepers(device):
     return found
 
 
+@pytest.mark.main_path
 def test_rules_with_shell_commands_give_the_local_results(desk):
     snakefile = """
 workdir: "work here"

@@ -98,6 +98,7 @@ def test_markers_choose_the_camera(blend, tmp_path):
 @pytest.mark.parametrize(
     ("width", "height", "rows", "columns"), [(SIZE, SIZE, 2, 2), (49, 37, 5, 7)], ids=["even", "odd"]
 )
+@pytest.mark.also_in("bpy")
 def test_tiles_equal_the_whole_frame(blend, width, height, rows, columns):
     whole = engine.render(blend, FrameTask(1), width=width, height=height)
     np.testing.assert_array_equal(in_tiles(blend, 1, rows, columns, width, height), pixels(whole))

@@ -21,6 +21,9 @@ from meshwit.plugins.renderer.tiles import Tile
 from meshwit.plugins.video.controller import Videos
 from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import scene_with, write_image
+from tests.selection import skip_as_not_applicable
+
+pytestmark = pytest.mark.also_in("bpy")
 
 __all__ = ["real_blender"]
 BUILT_IN = "ocio://studio-config-latest"
@@ -28,7 +31,7 @@ BUILT_IN = "ocio://studio-config-latest"
 
 def require(*version):
     if blenders.installed_blenders()[0].version < version:
-        pytest.skip("needs Blender {}.{}".format(*version))
+        skip_as_not_applicable("needs Blender {}.{}".format(*version))
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ import pytest
 import meshwit
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.call_pickles import pickled_reason
+from tests.selection import skip_as_not_applicable
 
 
 def test_constant_slices_pickle_deterministically():
@@ -67,7 +68,7 @@ sys.stdout.buffer.write(dumps_by_value(check))
 )
 def test_syntax_of_newer_pythons(minor, source):
     if sys.version_info < (3, minor):
-        pytest.skip(f"needs Python 3.{minor}")
+        skip_as_not_applicable(f"needs Python 3.{minor}")
     pickle.loads(subprocess.check_output([sys.executable, "-c", SEND.format(source)]))()
 
 

@@ -10,6 +10,8 @@ from PIL import Image
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.plugins.charts.controller import Charts
 
+pytestmark = pytest.mark.also_in("lowest")
+
 CHART = Charts()
 BLUE, ORANGE, LOWEST, HIGHEST = (31, 119, 180), (255, 127, 14), (68, 1, 84), (253, 231, 36)
 

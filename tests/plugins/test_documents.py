@@ -17,6 +17,8 @@ from meshwit.plugins.documents.controller import Documents
 from meshwit.plugins.documents.extraction import MARKUP_BYTES_MAX
 from tests.plugins.activity_runner import ActivityRunner
 
+pytestmark = pytest.mark.also_in("lowest")
+
 
 @pytest.fixture
 def runner(tmp_path):

@@ -18,6 +18,7 @@ from meshwit.plugins.blender.scene_types import CacheReadValue
 from meshwit.plugins.blender.scenes import Scenes, plan_scene
 from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_whole, unpack
 from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
+from tests.selection import skip_as_not_applicable
 
 __all__ = ["real_blender"]
 
@@ -42,7 +43,7 @@ def test_a_device_needs_only_the_caches_of_its_frames(tmp_path, tmp_path_factory
     if lacks := call_in_blender(
         "tests.proof.at_home.rendered", module=module, name=function, home=str(home), own=str(own)
     ):
-        pytest.skip(f"this Blender has no {lacks}")
+        skip_as_not_applicable(f"this Blender has no {lacks}")
     artist, device = (ActivityRunner(tmp_path_factory.mktemp(each), Scenes()) for each in ("artist", "device"))
     plan, used = plan_scene(home / "shot.blend"), used_by(home / "shot.blend", ignore_missing=False)
     if used.unbaked:

@@ -24,6 +24,8 @@ from meshwit.plugins.image.filters import FILTERS
 from meshwit.plugins.image.high_bit_depth import DeepImage
 from meshwit.plugins.variables.simple import Color
 
+pytestmark = pytest.mark.also_in("lowest")
+
 PHOTO = photo_file("china.jpg")
 
 

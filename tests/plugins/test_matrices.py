@@ -20,6 +20,8 @@ from meshwit.plugins.matrices.convert import as_matrix, as_sparse_matrix, as_spa
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.variables import Variables
 
+pytestmark = pytest.mark.also_in("lowest")
+
 REGISTRY = Registry([Variables(), Matrices()])
 OFFER = REGISTRY.offer
 CODEC = REGISTRY.codec()

@@ -20,6 +20,7 @@ from meshwit.plugins.video.controller import Videos
 from tests.plugins.blender_scenes import add_lit_plane, call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import COLOURS, write_image
 from tests.proof.table import frames, scenes
+from tests.selection import skip_as_not_applicable
 
 __all__ = ["real_blender"]
 FRAME = 3
@@ -55,7 +56,7 @@ def test_files_match_local_blender(runner, tmp_path, module, name):
     home, own, archive = tmp_path / "home", tmp_path / "own", tmp_path / "scene.zip"
     home.mkdir()
     if lacks := call_in_blender("tests.proof.at_home.rendered", module=module, name=name, home=str(home), own=str(own)):
-        pytest.skip(f"this Blender has no {lacks}")
+        skip_as_not_applicable(f"this Blender has no {lacks}")
     scene = runner.blobs.put_file(archive if pack_scene(home / "shot.blend", archive) else home / "shot.blend")
     plan = runner("Render.Plan", scene)
     places = FramePaths(home, plan.folders, blend="shot")
@@ -243,7 +244,7 @@ def test_split_frame_matches_single_device(runner, tmp_path, name, by_samples):
     home.mkdir()
     made = {"module": "tests.proof.scenes_with_output", "name": name, "home": str(home), "own": str(tmp_path / "own")}
     if lacks := call_in_blender("tests.proof.at_home.rendered", **made):
-        pytest.skip(f"this Blender has no {lacks}")
+        skip_as_not_applicable(f"this Blender has no {lacks}")
     scene = runner.blobs.put_file(home / "shot.blend")
     settings = SceneSettingsValue(samples=4)
     assert runner("Render.Plan", scene).uncut == ""

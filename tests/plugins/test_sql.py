@@ -24,6 +24,8 @@ from meshwit.plugins.sql.database import open_database
 from meshwit.plugins.tables import Tables
 from tests.plugins.activity_runner import ActivityRunner
 
+pytestmark = pytest.mark.also_in("lowest")
+
 ROWS = [{"City": "Köln", "Amount": 1234.5}, {"City": "Graz", "Amount": None}, {"City": "Köln", "Amount": 0.25}]
 CSV = "City,Amount\nKöln,1234.5\nGraz,\nKöln,0.25\n"
 

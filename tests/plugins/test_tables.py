@@ -20,6 +20,8 @@ from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.csv_parsing import read_text
 from meshwit.plugins.tables.writing import format_cell, format_table
 
+pytestmark = pytest.mark.also_in("lowest")
+
 ANN = {"Name": "Ann", "Age": 36, "Born": datetime.datetime(1990, 1, 31), "Share": 0.5}
 BOB = {"Name": "Bob", "Age": None, "Born": datetime.datetime(1985, 12, 24), "Share": 1200.25}
 CLEAN = "Name,Age,Born,Share\nAnn,36,1990-01-31,0.5\nBob,,1985-12-24,1200.25\n"

@@ -17,6 +17,8 @@ from meshwit.plugins.video import encoding
 from meshwit.plugins.video.controller import Videos
 from meshwit.plugins.video.encoding import encode_video
 
+pytestmark = pytest.mark.also_in("lowest")
+
 PHOTO = photo_file("flower.jpg")
 COUNT, WIDTH, HEIGHT = 13, 96, 64
 

@@ -37,6 +37,7 @@ def test_warnings_quote_the_source_and_precompiled_headers_are_used(elsewhere, p
 
 @pytest.mark.long
 @pytest.mark.parametrize("compiler", ["gcc", "clang"])
+@pytest.mark.main_path
 def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compiler):
     if not shutil.which(compiler):
         pytest.skip(f"needs {compiler}")

@@ -48,7 +48,12 @@ def cluster(request, tmp_path_factory):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cluster", NEEDS, indirect=True)
+@pytest.mark.parametrize(
+    "cluster",
+    ["ssh", "dask", *(pytest.param(kind, marks=pytest.mark.rare(kind)) for kind in ("slurm", "ray"))],
+    indirect=True,
+)
+@pytest.mark.main_path
 def test_peers_start_on_demand_and_clean_up(cluster):
     _, home, node, shell, add = cluster
     failed = home.run(*add, "--python", "/absent/python", patience_s=200)
@@ -135,6 +140,7 @@ def test_a_task_without_a_view_finds_the_cache_of_its_account(cluster):
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", ["ray"], indirect=True)
 @pytest.mark.parametrize("gpus", [0, 1])
+@pytest.mark.rare("Ray")
 def test_a_peer_on_ray_offers_only_the_gpus_that_it_reserves(cluster, gpus):
     _, home, _, _, add = cluster
     home.run_ok(*add, "--gpus", str(gpus), patience_s=200)

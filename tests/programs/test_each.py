@@ -70,6 +70,7 @@ def test_wrong_usage_is_named(alone, line, message):
 
 @long
 @with_view_and_copies
+@pytest.mark.main_path
 def test_a_study_resumes_from_its_table(elsewhere):
     line = "--grid a=1,2 b=0:1 --collect 'sum== (.+)' 'echo = $(({a} + {b})); echo {#} >> log; test -e ok -o {a} = 1'"
     elsewhere(f"each {line}", 2)
@@ -104,6 +105,7 @@ def test_ffmpeg_converts_clips(elsewhere):
 
 @long
 @with_view_and_copies
+@pytest.mark.main_path
 def test_scripts_and_python_run_programs_elsewhere(elsewhere):
     (elsewhere.folder / "a.wit").write_text("""
         Job:Main() {

@@ -47,6 +47,7 @@ def run(shell, body, main):
 
 @pytest.mark.parametrize("case", ANYWHERE)
 @with_view_and_copies
+@pytest.mark.main_path(case="move")
 def test_results_and_files_match_plain_loop(elsewhere, tmp_path, case):
     if case in ("polars", "duckdb"):
         pytest.importorskip(case)

@@ -56,6 +56,7 @@ def test_group_restarts_from_checkpoint_after_device_loss(tmp_path):
         assert shell.files()["model"] == b"done" and "half" not in shell.files()
 
 
+@pytest.mark.only_in("torch")
 @needs("torch")
 def test_a_torchrun_script_reaches_the_same_weights(elsewhere):
     shutil.copy(EXAMPLES / "ddp.py", elsewhere.folder)
@@ -145,6 +146,7 @@ def test_the_files_of_one_rank_reach_the_others(elsewhere, writer):
     assert set(elsewhere.files()) == {"t.py", "best.pt", "out", "out/new.pt"}
 
 
+@pytest.mark.only_in("torch")
 @needs("torch")
 @with_view_and_copies
 def test_a_barrier_orders_files_as_under_torchrun(elsewhere):

@@ -19,6 +19,7 @@ from tests.mesh.devices import Device, devices, open_mesh
 from tests.netlab import require_netlab
 from tests.plugins.blender_scenes import call_in_blender, real_blender
 from tests.proof.table import frames, scenes
+from tests.selection import skip_as_not_applicable
 
 __all__ = ["real_blender"]
 
@@ -46,7 +47,7 @@ def test_mesh_render_matches_local_blender(mesh, module, name):
     home, own = folder / name / "home", folder / name / "own"
     home.mkdir(parents=True)
     if lacks := call_in_blender("tests.proof.at_home.rendered", module=module, name=name, home=str(home), own=str(own)):
-        pytest.skip(f"this Blender has no {lacks}")
+        skip_as_not_applicable(f"this Blender has no {lacks}")
     artist.blender = "" if len(name) % 2 else installed_blenders()[0].command[-1]
     artist.run_ok("render", str(home / "shot.blend"))
     assert frames(home) == frames(own) != {}

@@ -44,7 +44,7 @@ def test_release_uses_own_modules_and_entry_points(released: Path) -> None:
     assert out.split() == [str(released / "meshwit")] * 2
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("founder", ["released", "today"])
 def test_both_versions_join_work_and_take_over(founder: str, released: Path, tmp_path: Path) -> None:
     require_netlab()

@@ -12,6 +12,7 @@ from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 from tests.released.members import Member, members
 from tests.released.releases import TODAY
+from tests.selection import skip_as_not_applicable
 
 PROGRAM = """
 import os, pathlib, sys, time
@@ -53,7 +54,7 @@ def own(device: Member) -> set[str]:
 @pytest.mark.long
 def test_older_members_gain_common_owner(released: Path, tmp_path: Path) -> None:
     if released.name != "2eb2695":
-        pytest.skip("later releases give the founder an owner")
+        skip_as_not_applicable("later releases give the founder an owner")
     require_netlab()
     with members(tmp_path, {"old": released, "den": TODAY, "lap": TODAY}) as (old, den, lap):
         old.up("--new", "--slots", "1", "--allow-pickle")

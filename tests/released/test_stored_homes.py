@@ -101,6 +101,7 @@ def test_jobs_have_their_results_and_blobs(homes: Homes, tmp_path: Path) -> None
         assert all(Path(each["file"]).stat().st_size == each["size"] for each in files(found))
 
 
+@pytest.mark.sample(1)
 def test_members_meet_again_and_the_paused_job_ends(homes: Homes) -> None:
     both = homes.expected["members"]
     homes.attic.run_ok("up", "--background", "--peer", f"{homes.studio.host.address}:{PORT}")

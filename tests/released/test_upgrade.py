@@ -20,6 +20,7 @@ from tests.mesh.job_sites import WORK, ItemLog, install
 from tests.netlab import require_netlab
 from tests.released.members import Member, members
 from tests.released.releases import TODAY
+from tests.selection import skip_as_not_applicable
 
 SCRIPT = """
 Job:Main(Int:count = 5)
@@ -150,6 +151,7 @@ def test_job_control(upgraded: Upgraded, tmp_path: Path) -> None:
         wait_for(lambda: state(job) == "cancelled", "the job is cancelled", device)
 
 
+@pytest.mark.sample(1)
 def test_a_job_is_watched(upgraded: Upgraded) -> None:
     device = upgraded.device
     watched = [
@@ -159,14 +161,16 @@ def test_a_job_is_watched(upgraded: Upgraded) -> None:
     assert watched[-1]["state"] == "completed"
 
 
+@pytest.mark.sample(1)
 def test_unsupported_command_is_explained(upgraded: Upgraded) -> None:
     if upgraded.peer.name != "2eb2695":
-        pytest.skip("this peer knows all commands")
+        skip_as_not_applicable("this peer knows all commands")
     refused = upgraded.device.run("rest")
     assert refused.returncode == 1
     assert "the peer runs a different version: restart it" in refused.stderr
 
 
+@pytest.mark.sample(1)
 def test_a_python_program_uses_the_peer(upgraded: Upgraded, tmp_path: Path) -> None:
     device = upgraded.device
     program = tmp_path / "program.py"
@@ -220,6 +224,7 @@ def test_admit_and_expel(upgraded: Upgraded) -> None:
     assert "beside" not in device.peers()
 
 
+@pytest.mark.sample(1)
 def test_stop_restart_and_leave(upgraded: Upgraded) -> None:
     """Runs last. The new start is one of the other version: a real upgrade, or the way back."""
     device = upgraded.device

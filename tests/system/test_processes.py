@@ -19,6 +19,7 @@ from meshwit.peer.trust.file_lock import FileLock
 from meshwit.system import SYSTEM
 from meshwit.system.windows import Windows
 from tests.portability import IS_WINE
+from tests.selection import NOT_APPLICABLE
 
 needs_cpu_times = pytest.mark.skipif(IS_WINE, reason="Wine does not report the CPU time of other processes")
 TIMEOUT_S = 1.0
@@ -57,7 +58,7 @@ def test_child_uses_same_interpreter_and_environment():
         assert child.wait(60) != 0
 
 
-@pytest.mark.skipif(sys.platform != "win32", reason="only Windows has console windows")
+@pytest.mark.skipif(sys.platform != "win32", reason=NOT_APPLICABLE + "only Windows has console windows")
 def test_detached_child_gets_hidden_console():
     flags = Windows().python_options({})["creationflags"]
     assert flags & subprocess.CREATE_NO_WINDOW and not flags & subprocess.DETACHED_PROCESS

@@ -21,8 +21,9 @@ from meshwit.system import SYSTEM
 from meshwit.system.windows import Windows
 from meshwit.workspace.copies.snapshots import FolderSnapshot, is_current
 from tests.portability import IS_WINDOWS, needs_posix
+from tests.selection import NOT_APPLICABLE
 
-only_windows = pytest.mark.skipif(not IS_WINDOWS, reason="needs Windows")
+only_windows = pytest.mark.skipif(not IS_WINDOWS, reason=NOT_APPLICABLE + "needs Windows")
 
 
 @needs_posix("sh")

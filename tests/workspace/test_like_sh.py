@@ -98,7 +98,9 @@ def check(comparison, seeds, allowed=lambda kind, case: False):
     assert not unexpected, "\n".join(unexpected)
 
 
-@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(1000), marks=long)], ids=["few", "all"])
+@pytest.mark.parametrize(
+    "seeds", [range(20), pytest.param(range(1000), marks=pytest.mark.very_long)], ids=["few", "all"]
+)
 def test_one_device_equals_sh(tmp_path, monkeypatch, seeds):
     with one_device(tmp_path, monkeypatch) as comparison:
         check(comparison, seeds)
@@ -110,7 +112,10 @@ def names_unseen_absolute_path(kind, command):
 
 
 @long
-@pytest.mark.parametrize("seeds", [range(1000, 1025), range(1000)], ids=["few", "all"])
+@pytest.mark.parametrize(
+    "seeds", [range(1000, 1025), pytest.param(range(1000), marks=pytest.mark.very_long)], ids=["few", "all"]
+)
+@pytest.mark.main_path
 def test_two_hosts_lose_nothing(monkeypatch, seeds):
     require_netlab()
     with separate_hosts(variables=COPIES) as (folder, (caller, _)):

@@ -21,6 +21,8 @@ from meshwit.peer.control.api import MeshEvent
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from tests.fake_peer import FakePeer
 
+pytestmark = pytest.mark.also_in("lowest")
+
 Attack = Callable[[ControlServer, FakePeer, str], Coroutine[Any, Any, None]]
 QUICK = ControlLimits(request_timeout_s=0.2, body_timeout_s=0.2, send_timeout_s=0.3, close_timeout_s=0.2, queue_max=16)
 

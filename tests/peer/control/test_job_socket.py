@@ -43,6 +43,8 @@ from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.server import ControlLimits
 from tests.fake_jobs import EMPTY, FakeJob, FakeJobs, ServedJobs
 
+pytestmark = pytest.mark.also_in("lowest")
+
 FAILURE = Failure(
     message="broken",
     span=(3, 9),

@@ -14,6 +14,8 @@ from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.server import ControlLimits
 from tests.fake_jobs import FakeJobs, ServedJobs
 
+pytestmark = pytest.mark.also_in("lowest")
+
 LIMITS = ControlLimits(close_timeout_s=1, shared_host="127.0.0.1")
 FORBIDDEN = ("share", "unshare", "page", "down", "leave", "mine")
 

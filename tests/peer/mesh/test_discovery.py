@@ -32,6 +32,8 @@ from meshwit.peer.mesh.lan.sightings import (
 )
 from tests.netlab import Host, Netlab, command, require_netlab
 
+pytestmark = pytest.mark.also_in("lowest")
+
 MESH = mesh_id(b"the mesh's public key")
 HASH = mesh_hash(MESH)
 INSTANCE = "0123456789abcdef" * 2

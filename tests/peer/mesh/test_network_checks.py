@@ -20,6 +20,7 @@ from meshwit.peer.mesh.doctor.network_checks import diagnose, observe
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from tests.netlab import Netlab, require_netlab
+from tests.selection import skip_as_not_applicable
 
 REAL = Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24", "fd00::7/64"))
 VPN = Interface("tun0", InterfaceKind.VPN, ("10.9.0.2/24",), "a VPN: it carries no multicast")
@@ -233,7 +234,7 @@ def test_a_taken_default_port_is_noticed(tmp_path):
             other.bind(("0.0.0.0", 7723))
             other.listen()
         except OSError:
-            pytest.skip("port 7723 is in use on this device")
+            skip_as_not_applicable("port 7723 is in use on this device")
         observed = asyncio.run(asyncio.wait_for(observe(tmp_path, None), 20))
     assert observed.default_port_fault
 

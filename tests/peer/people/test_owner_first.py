@@ -70,6 +70,7 @@ def test_only_owner_limits_device_even_offline(in_lab):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_preempted_item_reruns_without_failing(in_lab):
     async def test(lab):
         den, lap = await studio(lab, lap="member")
@@ -116,7 +117,9 @@ def test_a_key_press_stops_the_tasks_of_others(in_lab, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["x11", "sway", "gnome"])
+@pytest.mark.parametrize(
+    "kind", ["x11", *(pytest.param(kind, marks=pytest.mark.rare(kind)) for kind in ("sway", "gnome"))]
+)
 def test_a_desktop_reports_its_idle_time(kind, monkeypatch):
     with contextlib.ExitStack() as stack:
         with desktop(kind, monkeypatch) as press_key:

@@ -97,6 +97,7 @@ def test_limits_of_guests_and_rights_to_scheduled_jobs(in_lab):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_dependent_job_runs_once_without_submitter(in_lab):
     async def test(lab):
         den, lap, desk = await studio(lab, lap="member", desk="member")

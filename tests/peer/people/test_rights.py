@@ -128,6 +128,7 @@ def test_joining_asks_for_a_name_and_grants_the_role(in_lab, way):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_rights_to_a_job_follow_its_owner(in_lab):
     async def test(lab):
         den, lap, desk, pad, tv = await studio(lab, lap="member", desk="member", pad="guest", tv="viewer")

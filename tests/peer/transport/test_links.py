@@ -17,6 +17,8 @@ from meshwit.peer.transport.frames import Channel
 from meshwit.peer.transport.link_errors import LinkError
 from meshwit.peer.transport.links import JoinStream, LinkSettings
 
+pytestmark = pytest.mark.also_in("lowest")
+
 
 def closed_port() -> int:
     """A port at which no program listens."""

@@ -22,6 +22,8 @@ from meshwit.peer.trust.joining import (
 )
 from meshwit.peer.trust.membership import admits, expel
 
+pytestmark = pytest.mark.also_in("lowest")
+
 HOME = founded()
 
 
