@@ -22,6 +22,7 @@ from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView
+from meshwit.peer.delivery.missing_folders import describe_missing_folder
 
 
 def follow_delivered(
@@ -39,7 +40,25 @@ def follow_delivered(
     for line in () if options.quiet else watching.borrowed.lines():
         console.say(line)
     job = write_results(client, view, options.given_out, fetches=fetches, quiet=options.quiet)
+    if options.given_out is not None:
+        accept_as_delivered(client, view, quiet=options.quiet)
     return find_delivery(job.terms.kind).report(job, as_json=options.as_json)
+
+
+def accept_as_delivered(client: ControlClient, view: JobView, *, quiet: bool) -> None:
+    """After all results were written to another folder: stop waiting for a destination that cannot take them."""
+    if not any(now.undelivered for now in client.jobs_like(view.id)):
+        return
+    job = RecordedJob(client, view.id)
+    if (
+        job.is_home
+        and job.terms.folder
+        and (describe_missing_folder(job.terms) or (view.undelivered and not view.is_arriving))
+    ):
+        job.confirm_elsewhere()
+        if not quiet:
+            folder = os.fsdecode(job.terms.folder)
+            console.say(sanitize(f"it no longer waits for {folder}; to write there later: meshwit result {job.id}"))
 
 
 def write_folder(client: ControlClient, view: JobView, options: ResultOptions) -> None:

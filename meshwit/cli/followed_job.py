@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.cli.delivered_job import follow_delivered, write_folder
+from meshwit.cli.delivered_job import accept_as_delivered, follow_delivered, write_folder
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
@@ -26,6 +26,7 @@ from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_names import check_kept, local_job_folder
 from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.report import build_report
+from meshwit.client.jobs.result_files import ResultOwner
 from meshwit.client.jobs.results import collect
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.compiled_script import Block, CheckedJob, CompiledScript
@@ -106,7 +107,11 @@ def _follow(
         if view.kind == JobKind.SCRIPT and not view.program and outcome.state is not JobState.HELD:
             write_folder(client, view, options)
         job = script.job or _placeholder_script(view.name, outcome)
-        results = collect(outcome, job, script.compiled.offer.types, options.out, options.only)
+        results = collect(
+            outcome, job, script.compiled.offer.types, options.out, options.only, ResultOwner(view.id, view.label)
+        )
+        if options.given_out is not None and not (options.only or results.errors):
+            accept_as_delivered(client, view, quiet=options.quiet)
     since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0
     report = build_report(outcome, watching, folder, results, view.elapsed_s + since_s, view.id)
     return print_report(report, script.compiled, job, options)

@@ -28,6 +28,7 @@ from meshwit.client.jobs.job_placement import (
     start_unchecked,
 )
 from meshwit.client.jobs.report import JobReport, build_report
+from meshwit.client.jobs.result_files import ResultOwner
 from meshwit.client.jobs.results import RETURNED, collect, result_names
 from meshwit.client.jobs.script_sources import ScriptSource
 from meshwit.lang.compiled_script import CheckedJob, CompiledScript
@@ -97,7 +98,8 @@ def run_job(script: CompiledScript, job: CheckedJob, options: RunOptions) -> Job
             outcome = follow(handle, interrupts, watching.say, watching.lost)
         elapsed_s = time.monotonic() - began
         # Written before the stack is closed: the store of the job's leader holds the bytes.
-        results = collect(outcome, job, types, options.out, options.only)
+        owner = _name_owner(getattr(handle, "id", "") or getattr(handle, "job_id", ""), job, options)
+        results = collect(outcome, job, types, options.out, options.only, owner)
     return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, getattr(handle, "id", ""))
 
 
@@ -119,8 +121,12 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport,
                 watching.say(f"{format_diagnostic(warning, source, wants_color(sys.stderr))}\n")
             outcome = follow(handle, interrupts, watching.say, watching.lost)
     elapsed_s = time.monotonic() - began
-    results = collect(outcome, job, LazyResultTypes(), options.out)
+    results = collect(outcome, job, LazyResultTypes(), options.out, owner=_name_owner(handle.id, job, options))
     return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, handle.id), script, job
+
+
+def _name_owner(job_id: str, job: CheckedJob, options: RunOptions) -> ResultOwner:
+    return ResultOwner(job_id, options.queue.title or job.name)
 
 
 @contextmanager

@@ -93,6 +93,11 @@ class JobHandle:
         self._done = threading.Event()
         self._outcome: Outcome | None = None
 
+    @property
+    def job_id(self) -> str:
+        """The id under which `meshwit undo` lists the job."""
+        return self._job.id
+
     def wait(self, timeout_s: float | None = None) -> Outcome | None:
         """The outcome, or None if the job still runs after `timeout_s`."""
         if timeout_s is not None:

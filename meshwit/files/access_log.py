@@ -44,8 +44,6 @@ _BY_LETTER: Final = {each.value: each for each in FileAccess}
 
 TASK_ENTRIES: Final[list[str]] = []
 """The entries of the task that this worker process is running."""
-RENAMED_TO: Final[list[str]] = []
-"""The files that this process has set aside, until `Context.record` adds them with the write that follows."""
 
 
 def drop_reads(entries: Iterable[str]) -> list[str]:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from meshwit.system import SYSTEM
+from meshwit.system.file_copies import copy_mode
 from meshwit.system.file_replacement import replace_file
 
 _PIECE_BYTES: Final = 1 << 20
@@ -37,8 +37,7 @@ def open_atomically(
                 os.fsync(file.fileno())
             if nameless is not None and not SYSTEM.name_file(nameless, part):
                 _copy(nameless, part)
-        if target.exists():
-            part.chmod(stat.S_IMODE(target.stat().st_mode))
+        copy_mode(target, part)
         rename(part, target)
     finally:
         part.unlink(missing_ok=True)

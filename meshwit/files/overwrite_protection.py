@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple, TypeAlias
 import msgspec
 
 from meshwit.blob import Blob
-from meshwit.files.access_log import RENAMED_TO
 from meshwit.files.atomic_write import open_atomically
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
@@ -127,17 +126,6 @@ class FileStore:
     def _is_unknown(self, path: Path) -> bool:
         return os.path.isfile(path) and not any(self.list_exported([path.absolute()]))
 
-    def make_room(self, path: Path, blob: Blob) -> Path | None:
-        """Rename a user file that the blob would overwrite.
-
-        Returns:
-            The new name; None if there is no such file, or it already matches.
-
-        Raises:
-            OSError: it cannot be renamed.
-        """
-        return move_aside(path) if self.is_user_file(path, blob) else None
-
     @cached_property
     def _legacy(self) -> dict[str, _Checksum]:
         """The exported files that releases up to f2d1104 recorded."""
@@ -201,24 +189,18 @@ def _checksum(source: BinaryIO) -> _Checksum:
     return source.seek(0, io.SEEK_END), crc
 
 
-def move_aside(path: Path) -> Path:
-    """Rename a user file to an unused sibling name and return it. Raises OSError."""
+def name_aside(path: Path) -> Path:
+    """Return an unused sibling name for a user file that a result would replace."""
     number = 1
-    while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
+    while os.path.lexists(other := path.with_name(f"{path.stem}.own{number}{path.suffix}")):
         number += 1
-    return _rename(path, other)
-
-
-def keep_original(path: Path) -> Path:
-    """Keep the original of a file edited in place, under a name that patterns like `*.jpg` do not match. Raises
-    OSError."""
-    kept = path.with_name(f"{path.name}_original")
-    return move_aside(path) if kept.exists() else _rename(path, kept)
-
-
-def _rename(path: Path, other: Path) -> Path:
-    RENAMED_TO.append(str(path.rename(other)))
     return other
+
+
+def name_original(path: Path) -> Path:
+    """Return a name for the original of a file edited in place, which patterns like `*.jpg` do not match."""
+    kept = path.with_name(f"{path.name}_original")
+    return name_aside(path) if os.path.lexists(kept) else kept
 
 
 def has_content(path: Path, blob: Blob) -> bool:

@@ -29,6 +29,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         manifest: the `FolderManifest`, if the job works on a folder and records its changes.
         may_expire: no device awaits the results, so they expire even if nobody has fetched them.
         tasks_per_slot: see `Resources`.
+        mount_point: that of the drive with the folder. Only the submitter's own copy of the terms has it.
     """
 
     kind: str
@@ -40,6 +41,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     manifest: tuple[str, int] | None = None
     may_expire: bool = False
     tasks_per_slot: int = 0
+    mount_point: bytes = b""
 
     @property
     def blobs(self) -> list[tuple[str, int]]:

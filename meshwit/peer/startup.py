@@ -77,6 +77,7 @@ from meshwit.requirements.resources import device_supply
 from meshwit.system import SYSTEM
 from meshwit.version import __version__
 from meshwit.workspace.commits.journal import recover as recover_folders
+from meshwit.workspace.commits.journal_folders import share_undo_folder
 from meshwit.workspace.file_view.availability import view_capabilities
 
 HOSTS: Final = ("0.0.0.0", "::")
@@ -110,6 +111,7 @@ async def running_parts(
     """
     if options.map_port and not is_installed(port_mapping.LIBRARY):
         raise UpError("--map-port needs a package that is not installed", install_command("router"))
+    share_undo_folder(home.folder)
     await asyncio.to_thread(recover_folders)
     saved = load_state(profile.folder)
     options = saved.completed(options)

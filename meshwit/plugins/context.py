@@ -9,11 +9,12 @@ import stat
 import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from meshwit.blob import Blob, BlobSource
-from meshwit.files.access_log import RENAMED_TO, FileAccess
+from meshwit.files.access_log import FileAccess
 from meshwit.files.overwrite_protection import RunStart
 from meshwit.files.received_files import STAND_IN_ROOT, SentFile, UnsentPathError, place_copy, sent_content
 from meshwit.lazy import lazy_module
@@ -22,9 +23,11 @@ from meshwit.model.activity_warnings import warn
 if TYPE_CHECKING:
     from meshwit.plugins.programs import one_run
     from meshwit.workspace.ahead import stand_in as stand_ins
+    from meshwit.workspace.commits import undoable_files
 else:
     one_run = lazy_module("meshwit.plugins.programs.one_run")
     stand_ins = lazy_module("meshwit.workspace.ahead.stand_in")
+    undoable_files = lazy_module("meshwit.workspace.commits.undoable_files")
 
 
 class Context:
@@ -48,7 +51,8 @@ class Context:
         plain_results: the caller loads no pickles from this device.
         takes_columns: the result goes straight to a leader that decodes a `ColumnTable` as a MapCollection.
         device: the name of this device; `is_remote` if another one leads the job.
-        job: the job's id, on the device that leads it.
+        job, title: the job's id, and its title or name, on the device that leads it.
+        is_effect: the current activity is declared as an `effect`.
         variables: the environment that the caller of `meshwit each` shares with this device.
         view_access: the fields of the step's `ViewAccess`, if its programs can have a file view.
         run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
@@ -83,7 +87,8 @@ class Context:
         self.start = start
         self.sent_files: dict[str, SentFile] | None = None
         self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False
-        self.device = self.job = ""
+        self.device = self.job = self.title = ""
+        self.is_effect = False
         self.variables: dict[str, str] = {}
         self.view_access: Any = None
         self.run_request: object = None
@@ -133,9 +138,7 @@ class Context:
 
     def record(self, access: FileAccess, file: Path | str) -> None:
         """Add a resolved path to the job's file access log, which `resume` and the job's report query."""
-        for use, path in (*((FileAccess.SET_ASIDE, renamed) for renamed in RENAMED_TO), (access, str(file))):
-            self._ledger(use + path.removeprefix(self._first).replace(os.sep, "/"))
-        RENAMED_TO.clear()
+        self._ledger(access + str(file).removeprefix(self._first).replace(os.sep, "/"))
 
     def require_sent(self, file: Path | str, *, with_contents: bool = False) -> None:
         """Raise UnsentPathError if only the job's submitter, which is away, has an absolute path."""
@@ -153,6 +156,8 @@ class Context:
             return place_copy(sent_content(self.sent_files, path), path, self.scratch)
         file = self.resolve(path)
         self.record(FileAccess.OPEN, file)
+        if self.is_effect:
+            find_job_files(self).note_unrecorded(file)
         return file
 
     def plain_file(self, path: str) -> tuple[str, int] | None:
@@ -202,6 +207,17 @@ class InlineContext(Context):
 
     def __getattr__(self, name: str) -> NoReturn:
         raise AttributeError("an inline or light activity can use only `warn` of its Context")
+
+
+def find_job_files(context: Context) -> undoable_files.UndoableFiles:
+    """Return the means to change a job's files. Changes to a stand-in enter the journal when they are delivered."""
+    return _open_job_files(context.roots[0], "" if context.stand_in else context.job, context.title)
+
+
+@lru_cache(16)
+def _open_job_files(folder: Path, job: str, title: str) -> undoable_files.UndoableFiles:
+    """The steps of a job have contexts of their own, but share their syncs through this object."""
+    return undoable_files.UndoableFiles(folder, job, title)
 
 
 _scratches: dict[tuple[int, Path], Path] = {}

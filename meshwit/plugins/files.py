@@ -114,7 +114,7 @@ class Files(Controller):
                 "extension-mismatch",
                 f'"{path}" holds {blob.media_type} despite its name: `Image.Save` converts an image',
             )
-        return save(context, path, blob, lambda file, was: _preserve_original(file, path, blob, was))
+        return save(context, path, blob, lambda file, was: _preserve_original(context, file, path, blob, was))
 
     @activity(local=True, effect=True, writes="path", deferrable=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
@@ -145,7 +145,7 @@ class Files(Controller):
 
     @activity(local=True, effect=True, writes="")
     def Delete(self, context: Context, path: String) -> None:
-        """Permanently deletes a file; folders and links are refused."""
+        """Deletes a file, which `meshwit undo` can restore; folders and links are refused."""
         operations.delete(context, path)
 
     @activity(local=True, volatile=True)
@@ -187,10 +187,10 @@ class Files(Controller):
         return posixpath.splitext(self.Name(path))[0]
 
 
-def _preserve_original(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
+def _preserve_original(context: Context, file: Path, path: str, blob: Blob, was: Replaced) -> bool:
     """Preserve a camera photo or video, or warn that it is replaced; see `file_access.paths.Spare`."""
     keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
-        return is_installed("PIL") and photos.preserve_photo(file, path, blob, was, keeps=keeps)
+        return is_installed("PIL") and photos.preserve_photo(context, file, path, blob, was, keeps=keeps)
     is_video = blob.media_type.startswith("video/") and is_installed("av")
-    return is_video and videos.preserve_video(file, path, blob, was, keeps=keeps)
+    return is_video and videos.preserve_video(context, file, path, blob, was, keeps=keeps)

@@ -24,7 +24,7 @@ from meshwit.programs.run_host import RunHost, check_device
 from meshwit.programs.run_variables import adapt_variables, check_variables, rebase_variables
 from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.programs.write_fence import WriteFence, find_denied_path
-from meshwit.workspace.commits.journal import hold_lock, lock_path
+from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
 from meshwit.workspace.copies.parent_folders import Lineage

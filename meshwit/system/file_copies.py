@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
+import stat
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +15,7 @@ from meshwit.lazy import lazy_module
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 _FICLONE: Final = 0x40049409
+_REFUSALS: Final = errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL
 
 
 def clone_file(original: int, copy: Path) -> bool:
@@ -25,6 +29,25 @@ def clone_file(original: int, copy: Path) -> bool:
             return True
         copy.unlink()
     return False
+
+
+@contextlib.contextmanager
+def ignore_refusal() -> Iterator[None]:
+    """Let a file keep the mode or time that its disk has given it, if the disk refuses the one that the block sets.
+
+    Some disks have no modes. Where a mount fixes the owner, as SMB can, even a new file belongs to another user.
+    """
+    try:
+        yield
+    except OSError as reason:
+        if reason.errno not in _REFUSALS:
+            raise
+
+
+def copy_mode(original: Path, copy: Path) -> None:
+    """Give a file the mode of the one that it will replace, if there is one and the disk allows it. Raises OSError."""
+    with ignore_refusal(), contextlib.suppress(FileNotFoundError):
+        copy.chmod(stat.S_IMODE(original.stat().st_mode))
 
 
 def copy_ownership(original: Path, copy: Path | int) -> None:

@@ -32,6 +32,7 @@ from tests.portability import IS_WINE
 def blobs(tmp_path, monkeypatch) -> BlobStore:
     for variable, name in (("MESHWIT_CACHE", "cache"), ("MESHWIT_HOME", "home"), ("XDG_CONFIG_HOME", "config")):
         monkeypatch.setenv(variable, str(tmp_path / name))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     return BlobStore(blob_store.user_folder())
 
 

@@ -12,6 +12,7 @@ from meshwit.plugins.blender.frame_log import LOG_CHARS_MAX, condense_log
 from meshwit.plugins.blender.render_work import FrameResult, RenderDetails, Work
 from meshwit.plugins.blender.scene_types import SceneFileValue
 from meshwit.workspace.commits import undo
+from meshwit.workspace.commits.job_reversal import undo_job
 
 
 @pytest.fixture
@@ -75,7 +76,7 @@ def test_edit_after_submission_is_kept(frame):
 def test_a_frame_that_undo_has_restored_is_outdated_again(frame):
     for name in "old", "newer":
         Render(frame, name).deliver()
-    undo.undo_job(next(job.journal for job in undo.list_jobs() if job.journal.header.job == "newer"))
+    undo_job([job.journal for job in undo.list_jobs() if job.journal.header.job == "newer"])
     assert frame.read_text() == "old" and Render(frame, "newer").details.numbers == [7]
 
 

@@ -21,6 +21,7 @@ from meshwit.pycall.served_folder import Describe, ServedFolder
 from meshwit.pycall.worker.folder_mirror import FolderMirror
 from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.destination import Destination
+from meshwit.workspace.commits.job_reversal import undo_job
 from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.validation import Attempt, DiscardReason
 from meshwit.workspace.copies.folder_copy import Workspace
@@ -74,7 +75,7 @@ def forget_all():
 
 def undo_all():
     for journal, _ in reversed(undo.list_jobs()):
-        undo.undo_job(journal)
+        undo_job([journal])
 
 
 def kill_at_random(folder, kills, prepare=lambda chance: None, apply=Change.apply):
@@ -193,7 +194,7 @@ def test_undo_restores_a_job_and_spares_later_edits(shell):
     job = done.stderr.partition("meshwit undo ")[2].split()[0]
     shell("echo edited > b.gz; echo again > c")
     assert [row["id"] for row in json.loads(shell("meshwit undo --json").stdout)["jobs"]] == [job]
-    report = shell(f"meshwit undo {job[:6]}").stderr
+    report = shell(f"meshwit undo {job[:6]}", code=1).stderr
     assert shell.files() == before | {"b.gz": b"edited\n", "c": b"again\n"}
     assert (shell.folder / "a").stat().st_mtime == modified
     assert "b.gz was changed afterwards" in report
@@ -201,11 +202,11 @@ def test_undo_restores_a_job_and_spares_later_edits(shell):
 
 
 @long
-def test_undo_accepts_only_a_unique_title(shell):
+def test_a_title_stands_for_the_latest_job_that_has_it(shell):
     shell("each --title Once touch ::: a; each --title twice touch ::: b; each --title twice touch ::: c")
     report = shell("meshwit undo twice; meshwit undo once").stderr
-    assert "any of 2 jobs" in report
-    assert shell.files() == {"b": b"", "c": b""}
+    assert "the latest of 2" in report
+    assert shell.files() == {"b": b""}
 
 
 @long
@@ -223,8 +224,8 @@ def test_kept_files_expire_by_size_and_age(tmp_path, monkeypatch):
     (old, _), (new, _) = sorted(undo.list_jobs(), key=lambda job: job.journal.header.job)
     monkeypatch.setattr(undo, "KEPT_BYTES_MAX", undo.count_kept_bytes(new))
     undo.prune()
-    assert "no longer kept" in undo.undo_job(old).notes[0] and read_tree(changes[0].folder) == changes[0].after
-    assert undo.undo_job(new).restored
+    assert "no longer kept" in undo_job([old]).missing[0] and read_tree(changes[0].folder) == changes[0].after
+    assert undo_job([new]).restored
     for file in old.path.iterdir():
         os.utime(file, (0, time.time() - (undo.KEPT_DAYS + 1) * 86_400))
     undo.prune()

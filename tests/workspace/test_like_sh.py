@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from meshwit.workspace.commits import undo
+from meshwit.workspace.commits.job_reversal import undo_job
 from tests.accounts import COPIES, PATH, pin_default_folders
 from tests.mesh.devices import ROOT
 from tests.netlab import require_netlab
@@ -66,7 +67,7 @@ class Comparison:
         if (runs, files) != expected:
             faults["different"] = _differences(expected.files, files), runs != expected.runs and (expected.runs, runs)
         for journal, _ in undo.list_jobs():
-            undo.undo_job(journal)
+            undo_job([journal])
             undo.forget_job(journal)
         undone = jobs.describe(self.base)
         if lost := jobs.contents(before) & jobs.contents(expected.files) - jobs.contents(files) - jobs.contents(undone):

@@ -1,19 +1,29 @@
-"""`meshwit undo`: reverse what the programs and Python calls of a job did to files."""
+"""`meshwit undo`: reverse what a job did to files."""
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
 import time
+from pathlib import Path
 from typing import Annotated
+
+import click
 
 from meshwit.blob import size_text
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.local_peer import AsJson, report_errors
 from meshwit.client import console
-from meshwit.client.errors import CommandError
+from meshwit.client.connection.control_client import find_all
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.model.display_text import count_text, one_line
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.views import RUNS, UNFINISHED
 from meshwit.workspace.commits import undo as journals
+from meshwit.workspace.commits.job_reversal import describe_obstacle, undo_job
 from meshwit.workspace.commits.journal import FolderJournal, recover
+from meshwit.workspace.commits.journal_folders import folder_key
 
 app = CommandLine()
 
@@ -25,13 +35,14 @@ def undo(
     forget: Annotated[bool, Option("--forget", help="Delete what is kept for the job, to free the space.")] = False,
     as_json: AsJson = False,
 ) -> None:
-    """Restore the files that a job's programs replaced, moved or deleted, and remove those that they created.
+    """Restore the files that a job replaced, moved or deleted, and remove those that it created.
 
-    Files that were changed afterwards stay as they are. Runs that worked in place are not covered. Run this on the
-    device that started the job; it needs no peer.
+    Files that were changed afterwards stay as they are, and so do the changes of runs that worked in place. The
+    command then says what is missing, and exits with 1. Run it on the device that started the job; it needs no peer.
     """
     with report_errors(as_json):
         try:
+            _repair_headers()
             recover()
             journals.prune()
             if not job:
@@ -49,14 +60,31 @@ def undo(
             raise CommandError(message, "run the command again to continue") from None
 
 
+def _repair_headers() -> None:
+    """A power cut could empty the header of a journal of 0.1.2. Its name still shows whether it is for this folder."""
+    for journal, _ in journals.list_jobs():
+        if not journal.has_header and journal.path.suffix == f".{folder_key(Path.cwd())}":
+            FolderJournal.create(Path.cwd(), journal.header.job, "", journal.path)
+
+
 def _list_jobs(*, as_json: bool) -> None:
     rows = []
     for journal, started in journals.list_jobs():
         job, title, kept = journal.header.job, journal.header.title, journals.count_kept_bytes(journal)
-        rows.append({"id": job, "title": title, "folder": str(journal.folder), "started": started, "kept_bytes": kept})
+        rows.append(
+            {
+                "id": job,
+                "title": title,
+                "folder": os.fsdecode(journal.header.folder),
+                "started": started,
+                "kept_bytes": kept,
+            }
+        )
         if not as_json:
             when = time.strftime("%Y-%m-%d %H:%M", time.localtime(started))
-            what = one_line(f"{title or 'a job'} in {journal.folder}", 300)
+            what = one_line(
+                f"{title or 'a job'} in {journal.folder}" if journal.has_header else describe_obstacle(journal), 300
+            )
             console.show(f"{job}  {when}  {size_text(kept):>9} kept  {what}")
     if as_json:
         console.show(json.dumps({"jobs": rows}))
@@ -65,20 +93,33 @@ def _list_jobs(*, as_json: bool) -> None:
 
 
 def _find_journals(job: str) -> list[FolderJournal]:
-    found = [
-        journal
-        for journal, _ in reversed(journals.list_jobs())
-        if journal.header.job.startswith(job) or journal.header.title.casefold() == job.casefold()
-    ]
-    if len(ids := {journal.header.job for journal in found}) > 1:
+    """As in other commands, a title stands for the latest job that has it."""
+    known = [journal for journal, _ in journals.list_jobs()]
+    titled = list(dict.fromkeys(one.header.job for one in known if one.header.title.casefold() == job.casefold()))
+    ids = {*titled[-1:], *(journal.header.job for journal in known if journal.header.job.startswith(job))}
+    if len(ids) > 1:
         raise CommandError(f"`{job}` may be any of {len(ids)} jobs", "`meshwit undo` lists their ids")
-    if not found:
+    if not ids:
         message = f"no changes of the job {job} are recorded on this device"
         raise CommandError(message, "`meshwit undo` lists the jobs that can be undone")
-    for journal in found:
-        if not journal.folder.is_dir():
-            raise CommandError(f"the job's folder {journal.folder} is not there", "connect its disk, or move it back")
+    if len(titled) > 1:
+        console.say(f"this is {titled[-1]}, the latest of {len(titled)} such jobs; `meshwit undo` lists the others")
+    found = [journal for journal in known if journal.header.job in ids]
+    if all(journal.has_header and not journal.has_folder for journal in found):
+        raise CommandError(describe_obstacle(found[0]))
     return found
+
+
+def _describe_pending(job: str) -> list[str]:
+    """Ask the running peers, if there are any, whether the job will change further files."""
+    with contextlib.suppress(PeerError):
+        for peer in find_all()[0]:
+            for view in peer.client.jobs_like(job):
+                if view.state in UNFINISHED and not (view.program and view.state not in RUNS):
+                    return [f"the job has not ended; run `meshwit cancel {job}`, and then this command again"]
+                if view.undelivered and view.submitter_id == peer.mesh.me.id:
+                    return ["some results of the job have yet to arrive; run this command again when they have"]
+    return []
 
 
 def _forget(found: list[FolderJournal], *, as_json: bool) -> None:
@@ -92,13 +133,18 @@ def _forget(found: list[FolderJournal], *, as_json: bool) -> None:
 
 
 def _reverse(found: list[FolderJournal], *, dry_run: bool, as_json: bool) -> None:
-    reports = [journals.undo_job(journal, dry_run=dry_run) for journal in found]
-    restored, removed = sum(report.restored for report in reports), sum(report.removed for report in reports)
-    notes = [note for report in reports for note in report.notes]
+    job = found[0].header.job
+    pending = _describe_pending(job)
+    restored, removed, missing, hints = undo_job(found, dry_run=dry_run)
+    notes, is_complete = [*missing, *pending, *hints], not (missing or pending)
     if as_json:
-        console.show(json.dumps({"id": found[0].header.job, "restored": restored, "removed": removed, "notes": notes}))
-        return
-    for note in notes:
-        console.say(one_line(note, 2000))
-    verbs = ("would restore", "remove") if dry_run else ("restored", "removed")
-    console.say(f"{verbs[0]} {count_text(restored, 'file')} and {verbs[1]} {count_text(removed, 'new file')}")
+        counts = {"id": job, "restored": restored, "removed": removed}
+        console.show(json.dumps(counts | {"notes": notes, "complete": is_complete}))
+    else:
+        for note in notes:
+            console.say(one_line(note, 2000))
+        verbs = ("would restore", "remove") if dry_run else ("restored", "removed")
+        summary = f"{verbs[0]} {count_text(restored, 'file')} and {verbs[1]} {count_text(removed, 'new file')}"
+        console.say(summary if is_complete else f"{summary}, but the undo is incomplete")
+    if not is_complete:
+        raise click.exceptions.Exit(ExitCode.FAILED)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +14,6 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import count_text
 from meshwit.outcome import JobState
-from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.replication.records import ChangesRecord
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.change_delivery import FolderArrival, export_changes
@@ -48,12 +46,6 @@ def deliver_folder(job: RecordedJob, out: Path | None, on_run: Callable[[Recorde
         raise CommandError(f"the files cannot be written: {reason}", code=ExitCode.FAILED) from None
 
 
-def is_undelivered(job: RecordedJob) -> bool:
-    """False if all results of a job of this device have arrived."""
-    views = job.peer.jobs_like(job.id)
-    return not (job.delivered_epoch and views) or any(view.undelivered or view.state in UNFINISHED for view in views)
-
-
 def list_notes(job: RecordedJob) -> list[str]:
     """The files that stayed as they were when the changes of other leaders arrived here."""
     entries = LogReader(job.state_folder / change_log.FILE).read() if job.is_home else ()
@@ -67,10 +59,8 @@ def _apply(job: RecordedJob, on_run: Callable[[RecordedRun], None]) -> None:
         deliver_home(RecordedJob(job.peer, follows))
     folder = Path(os.fsdecode(job.terms.folder))
     log = ChangeLog(job.state_folder / change_log.FILE, folder, job.store)
-    destination = Destination(folder, job.store, job.id, _find_title(job))
-    arrival = FolderArrival(
-        log, destination, job.store, partial(_fetch, job), may_reject=job.terms.kind == JobKind.EACH
-    )
+    destination = Destination(folder, job.store, job.id, job.find_title())
+    arrival = FolderArrival(log, destination, job.store, job.fetch, may_reject=job.terms.kind == JobKind.EACH)
     repeated: set[int] = set()
     while True:
         for change_set in read_sets(job):
@@ -94,20 +84,11 @@ def _export(job: RecordedJob, out: Path, on_run: Callable[[RecordedRun], None]) 
     home = f"see {display_path(job.terms.folder)} on the device that submitted it"
     if state.is_incomplete:
         raise CommandError("the job ran programs in place, so not all of its files are known", home, ExitCode.FAILED)
-    destination = Destination(out, job.store, job.id, _find_title(job))
-    missing = export_changes(state, out, destination, job.store, partial(_fetch, job))
+    destination = Destination(out, job.store, job.id, job.find_title())
+    missing = export_changes(state, out, destination, job.store, job.fetch)
     if count := destination.kept_files:
         console.say(f"{count_text(count, 'file')} replaced; to restore: meshwit undo {job.id}")
     if missing:
         files = f"{count_text(len(missing), 'file')}, such as {display_path(missing[0])}"
         message = f"written, except for what is outside the job's folder or was too large to record: {files}"
         raise CommandError(message, home, ExitCode.FAILED)
-
-
-def _find_title(job: RecordedJob) -> str:
-    return next((view.label for view in job.peer.jobs_like(job.id)), "")
-
-
-def _fetch(job: RecordedJob, content: StoredContent) -> None:
-    if job.store.find(content.hash, content.size) is None:
-        job.peer.fetch(content.hash, content.size)

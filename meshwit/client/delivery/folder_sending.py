@@ -31,7 +31,7 @@ from meshwit.workspace.ahead.manifest import (
     load_manifest,
     store_manifest,
 )
-from meshwit.workspace.commits.journal import undo_folder
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.paths import display_path
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -12,9 +13,10 @@ import msgspec
 
 from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError
 from meshwit.client.jobs.job_placement import LazyCodec
-from meshwit.files.blob_store import BlobStore, user_folder
+from meshwit.files.blob_store import BlobStore, file_hash, user_folder
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.delivery.messages import (
     DeliveryReceipt,
     DeliveryView,
@@ -24,14 +26,18 @@ from meshwit.peer.delivery.messages import (
     RecordQuery,
     delivery_folder,
 )
+from meshwit.peer.delivery.missing_folders import describe_missing_folder
 from meshwit.peer.replication.records import DecisionRecord, LogRecord, ResultsRecord, decode_body, decode_parts
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
+from meshwit.workspace.commits.sync_groups import sync_all_groups
+from meshwit.workspace.entries import StoredContent
 
 T = TypeVar("T")
 POLL_S: Final = 0.1, 1.0
 """The pause after new records, and the longest."""
 UNAVAILABLE_S: Final = 30.0
 """Errors are retried for this long, which covers a takeover and a peer that has just started."""
+_FETCHED_FILE: Final = "fetched"
 
 
 class RecordedItem(NamedTuple):
@@ -68,11 +74,35 @@ class RecordedJob:
         self.state: JobState | None = None
         self.error = ""
         self._cursor = RecordCursor()
+        self._checked: set[str] = set()
         self._describe()
 
     def _describe(self) -> None:
         view = self.peer.call(f"jobs/{self.id}/delivery", DeliveryView)
         self.terms, self.is_home, self.delivered_epoch = view.terms, view.is_home, view.delivered_epoch
+
+    def find_title(self) -> str:
+        """Return the job's title, or else its name."""
+        return next((view.label for view in self.peer.jobs_like(self.id)), "")
+
+    def is_undelivered(self) -> bool:
+        """False if all results of a job of this device have arrived at their destination."""
+        views = self.peer.jobs_like(self.id)
+        if not (self.delivered_epoch and views) or (self.state_folder / _FETCHED_FILE).exists():
+            return True
+        return any(view.undelivered or view.state in UNFINISHED for view in views)
+
+    def fetch(self, content: StoredContent) -> None:
+        """Make sure that this device has a blob. A power cut can leave one with the right size but null bytes."""
+        if (file := self.store.find(content.hash, content.size)) and content.hash not in self._checked:
+            with file.open("rb") as stored:
+                is_intact = file_hash(stored) == content.hash
+            if not is_intact:
+                os.truncate(file, 0)  # deleting it would only bring back its second name
+                file = None
+        if file is None:
+            self.peer.fetch(content.hash, content.size)
+        self._checked.add(content.hash)
 
     def read_details(self, form: type[T]) -> T:
         """What the submitter has stored with `store_details`."""
@@ -151,13 +181,25 @@ class RecordedJob:
             time.sleep(POLL_S[0])
         try:
             self._describe()
+            if (missing := describe_missing_folder(self.terms)) and self.is_undelivered():
+                raise PeerError(missing, f"to write its files elsewhere: meshwit result {self.id} --out FOLDER")
             yield
             self.confirm()
+            (self.state_folder / _FETCHED_FILE).unlink(missing_ok=True)
         finally:
             lock.release()
+
+    def confirm_elsewhere(self) -> None:
+        """End the automatic delivery of a job whose results the user has fetched. A command can still deliver them."""
+        for _ in self.read_records(changes=True, on_wait=lambda: None):
+            pass
+        with contextlib.suppress(OSError):  # the job then keeps waiting
+            (self.state_folder / _FETCHED_FILE).touch()
+            self.confirm()
 
     def confirm(self, problem: str = "") -> None:
         """Report that all results which were read have arrived, if the job has ended; or else a problem."""
         if self.state is not None or problem:
+            sync_all_groups()  # the receipt lets other devices delete their copies
             receipt = DeliveryReceipt(self._cursor.epoch, problem.encode(errors="replace").decode()[:400])
             self.peer.call(f"jobs/{self.id}/delivered", object, msgspec.to_builtins(receipt))

@@ -7,12 +7,13 @@ from contextlib import closing
 from pathlib import Path
 
 from meshwit.client import console
-from meshwit.client.delivery.folder_delivery import deliver_folder, is_undelivered, list_notes
+from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
 from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.delivery.script_sending import ScriptDetails
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_placement import attach_on_mesh
+from meshwit.client.jobs.result_files import ResultOwner
 from meshwit.client.jobs.results import collect
 from meshwit.lang.check.checker import compile_script
 from meshwit.model.display_text import sanitize
@@ -27,7 +28,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
         for _ in job.read_records(changes=True, on_wait=lambda: None):
             pass
     details = job.read_details(ScriptDetails)
-    if out is None and details.out and job.state is JobState.COMPLETED and is_undelivered(job):
+    if out is None and details.out and job.state is JobState.COMPLETED and job.is_undelivered():
         _write_values(job, details)
 
 
@@ -43,5 +44,6 @@ def _write_values(job: RecordedJob, details: ScriptDetails) -> None:
         outcome, script, offer = handle.wait(), handle.script, installed_registry().offer
         assert outcome is not None and script is not None
         checked = compile_script(script.text, offer, script.filename).jobs[script.job]
-        if errors := collect(outcome, checked, offer.types, Path(os.fsdecode(details.out)), details.only).errors:
+        out, owner = Path(os.fsdecode(details.out)), ResultOwner(job.id, job.find_title())
+        if errors := collect(outcome, checked, offer.types, out, details.only, owner).errors:
             raise CommandError(errors[0], code=ExitCode.FAILED)

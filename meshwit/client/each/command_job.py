@@ -41,7 +41,8 @@ from meshwit.programs.run_preparation import CallerFolder, CommandOptions
 from meshwit.programs.studies import compile_patterns
 from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.commits.destination import CompletionRecord
-from meshwit.workspace.commits.journal import lock_path, recover
+from meshwit.workspace.commits.journal import recover
+from meshwit.workspace.commits.journal_folders import lock_path
 
 PIPED_RUNS_MAX: Final = 100_000
 """An attached job reads a pipe this far ahead, so that it can be resumed."""
@@ -323,8 +324,9 @@ class CommandJob:
         )
 
     def _plan_record(self, run: EndedRun) -> CompletionRecord:
-        files = self._recorder.list_files(run.inputs) + ([self._saved.ended_file] if self._saved else [])
-        return CompletionRecord(files, partial(self._record, run))
+        logs = self._recorder.list_files(run.inputs)
+        files = logs + ([self._saved.ended_file] if self._saved else [])
+        return CompletionRecord(files, partial(self._record, run), has_job_log=bool(logs))
 
     def _record(self, run: EndedRun) -> None:
         self._recorder.add(run, self._home)

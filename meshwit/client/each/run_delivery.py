@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from meshwit.client.delivery.folder_delivery import deliver_folder, is_undelivered, list_notes, read_sets
+from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes, read_sets
 from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
 from meshwit.client.each.printing import (
     FAILURES_SHOWN,
@@ -33,6 +33,8 @@ from meshwit.programs.messages import RunOutcome, RunReply, unpack
 from meshwit.programs.recorded_commands import unpack_input
 from meshwit.programs.templates import Template
 from meshwit.workspace.ahead.change_sets import RecordedRun
+from meshwit.workspace.commits.journal import note_job_log
+from meshwit.workspace.commits.journal_folders import journal_path
 from meshwit.workspace.commits.transactions import free_names
 
 _CHOSEN_FILE = "record-files"
@@ -72,7 +74,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
     try:
         if out is not None:
             _export(job, details, out)
-        elif is_undelivered(job):
+        elif job.is_undelivered():
             with contextlib.chdir(os.fsdecode(job.terms.folder)):
                 _deliver_home(job, details)
     except ValueError as reason:
@@ -110,6 +112,8 @@ def _deliver_home(job: RecordedJob, details: EachDetails) -> None:
 
     with _redirect_output(details.output_folder):
         deliver_folder(job, None, take)
+        if once.done:
+            note_job_log(journal_path(Path.cwd(), job.id))
         if latest and (study := open_recorder().study):
             study.table.sort()
         printer.close()

@@ -8,27 +8,44 @@ file is written atomically, replacing any of that name. One failed write does no
 from __future__ import annotations
 
 import contextlib
+import os
+import shutil
 from collections.abc import Iterator
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.blob import Blob
-from meshwit.files.atomic_write import write_whole
-from meshwit.files.overwrite_protection import FileStore
+from meshwit.files.overwrite_protection import FileStore, name_aside
 from meshwit.lang.value_files import count_digits, file_stem, find_blobs
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
-from meshwit.system.file_replacement import replace_file
 
 if TYPE_CHECKING:
-    from meshwit.system import full_disk
+    from meshwit.workspace.commits import undoable_files
 else:
-    full_disk = lazy_module("meshwit.system.full_disk")
+    undoable_files = lazy_module("meshwit.workspace.commits.undoable_files")
 
 FILES_MAX = 1_000_000
 """Maximum number of files in one result."""
-_CHUNK_BYTES = 1 << 20
+_BATCH_FILES = 256
+"""These are written in one transaction, and share its syncs."""
+
+
+class ResultOwner(NamedTuple):
+    """The job under which `meshwit undo` lists result files. Without an id, they are not recorded."""
+
+    id: str = ""
+    title: str = ""
+
+    def open_files(self, out: Path) -> undoable_files.UndoableFiles:
+        """Return the means to write below a folder, which need not exist yet."""
+        real = Path(os.path.realpath(out))
+        return undoable_files.UndoableFiles(next(filter(os.path.isdir, (real, *real.parents)), real), *self)
+
+
+NO_OWNER = ResultOwner()
 
 
 class Written(NamedTuple):
@@ -52,25 +69,26 @@ class Written(NamedTuple):
     kept: Path | None = None
 
 
-def write_result(name: str, value: Any, out: Path) -> Written | None:
+def write_result(name: str, value: Any, out: Path, owner: ResultOwner = NO_OWNER) -> Written | None:
     """Write the blobs of a value below the folder `out`; None if the value holds none."""
     found = list(islice(find_blobs(value), FILES_MAX + 1))
     if not found:
         return None
     if len(found) > FILES_MAX:
         return Written({}, out / name, 0, [f"`{name}` holds more than {FILES_MAX:,} files: none was written"], 0)
+    writer = _ResultWriter(owner.open_files(out))
     if isinstance(value, Blob):
         path = out / f"{name}{value.suffix}"
         store = FileStore()
         if store.is_user_file(path, value):
-            return _write(None, {out / f"{name}-result{value.suffix}": value})._replace(kept=path)
-        return _write(None, {path: value})
+            return writer.write(None, {out / f"{name}-result{value.suffix}": value})._replace(kept=path)
+        return writer.write(None, {path: value})
     digits = count_digits(found)
     files = {f"{file_stem(place.at, digits)}{place.blob.suffix}": place.blob for place in found}
     folder = out / name
     if _is_user_folder(folder):
         folder = out / f"{name}-results"
-    return _write(folder, {folder / file: blob for file, blob in files.items()})
+    return writer.write(folder, {folder / file: blob for file, blob in files.items()})
 
 
 def contains_results(folder: Path) -> bool:
@@ -90,44 +108,56 @@ def _is_user_folder(folder: Path) -> bool:
     return bool(found := _files_in(folder)) and not any(FileStore().list_exported(found))
 
 
-def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
-    files: dict[Blob, Path] = {}
-    fresh: dict[Blob, Path] = {}  # excludes user files, which are never hard-linked
-    moved: dict[Path, Path] = {}
-    failed: dict[str, list[Path]] = {}
-    count = 0
-    store = FileStore()
-    for path, blob in named.items():
+class _ResultWriter:
+    """Writes the files of one result."""
+
+    def __init__(self, files: undoable_files.UndoableFiles) -> None:
+        self._files, self._store = files, FileStore()
+        self._copies: dict[Blob, Path] = {}  # excludes user files, which are never hard-linked
+        self._moved: dict[Path, Path] = {}
+        self._failed: dict[str, list[Path]] = {}
+
+    def write(self, folder: Path | None, named: dict[Path, Blob]) -> Written:
+        needed = ((path, blob) for path, blob in named.items() if not self._store.is_user_copy(path, blob))
+        while batch := dict(islice(needed, _BATCH_FILES)):
+            self._write_possible(batch)
+        failed = {path for paths in self._failed.values() for path in paths}
+        files: dict[Blob, Path] = {}
+        for path, blob in named.items():
+            if path not in failed:
+                files.setdefault(blob, path)
+        errors = list(_format_errors(self._failed, len(named)))
+        return Written(files, folder, len(named) - len(failed), errors, _count_older(folder, named), self._moved)
+
+    def _write_possible(self, batch: dict[Path, Blob]) -> None:
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            if not store.is_user_copy(path, blob):
-                if (own := store.make_room(path, blob)) is not None:
-                    moved[path] = own
-                if blob not in fresh or not _try_hardlink(fresh[blob], path):
-                    write_blob(blob, path)
-                store.record_exported(path)
-                fresh.setdefault(blob, path)
+            self._write_all(batch)
         except OSError as reason:
-            failed.setdefault(reason.strerror or str(reason), []).append(path)
-        else:
-            files.setdefault(blob, path)
-            count += 1
-    return Written(files, folder, count, list(_format_errors(failed, len(named))), _count_older(folder, named), moved)
+            if len(batch) == 1:
+                self._failed.setdefault(reason.strerror or str(reason), []).extend(batch)
+                return
+            for path, blob in batch.items():
+                self._write_possible({path: blob})
 
+    def _write_all(self, batch: dict[Path, Blob]) -> None:
+        for path, blob in batch.items():
+            self._files.make_folder(Path(os.path.realpath(path.parent)))
+            if self._store.is_user_file(path, blob):
+                self._files.move(path.absolute(), (other := name_aside(path)).absolute())
+                self._moved[path] = other
+        self._files.write({path: partial(self._create, blob) for path, blob in batch.items()})
+        for path, blob in batch.items():
+            self._store.record_exported(path)
+            self._copies[blob] = path
 
-def _try_hardlink(file: Path, path: Path) -> bool:
-    """Hard-link a newly written file so duplicates share disk space; False if unsupported."""
-    fresh = path.with_name(f".{path.name}.part")
-    try:
-        fresh.unlink(missing_ok=True)
-        SYSTEM.hard_link(file, fresh)
-        replace_file(fresh, path)
-    except OSError:
-        return False
-    finally:
-        with contextlib.suppress(OSError):  # renaming between hard links to one file is a no-op
-            fresh.unlink(missing_ok=True)
-    return True
+    def _create(self, blob: Blob, file: Path) -> None:
+        if blob in self._copies:
+            with contextlib.suppress(OSError):  # duplicates share their space where the disk allows it
+                SYSTEM.hard_link(self._copies[blob].resolve(), file)
+                return
+        with blob.open() as content, file.open("xb") as copy:
+            shutil.copyfileobj(content, copy, 1 << 20)
+        self._copies[blob] = file
 
 
 def _format_errors(failed: dict[str, list[Path]], total: int) -> Iterator[str]:
@@ -141,9 +171,3 @@ def _count_older(folder: Path | None, named: dict[Path, Blob]) -> int:
         return 0 if folder is None else sum(one not in named for one in folder.iterdir())
     except OSError:
         return 0
-
-
-def write_blob(blob: Blob, path: Path) -> None:
-    """Copy a blob to a file atomically. Raises OSError."""
-    with blob.open() as source:
-        write_whole(path, iter(lambda: source.read(_CHUNK_BYTES), b""))

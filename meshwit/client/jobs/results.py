@@ -15,8 +15,7 @@ from typing import Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.json_values import to_json_value
-from meshwit.client.jobs.result_files import Written, contains_results, write_result
-from meshwit.files.atomic_write import write_whole
+from meshwit.client.jobs.result_files import NO_OWNER, ResultOwner, Written, contains_results, write_result
 from meshwit.lang.compiled_script import CheckedJob
 from meshwit.lang.types import ScriptType
 from meshwit.model.display_text import count_text
@@ -66,7 +65,12 @@ def result_names(job: CheckedJob) -> list[str]:
 
 
 def collect(
-    outcome: Outcome, job: CheckedJob, types: Mapping[str, ScriptType], out: Path, only: Collection[str] = ()
+    outcome: Outcome,
+    job: CheckedJob,
+    types: Mapping[str, ScriptType],
+    out: Path,
+    only: Collection[str] = (),
+    owner: ResultOwner = NO_OWNER,
 ) -> JobResults:
     """Write the results that are files below the folder `out`; with `only`, just the results of those names.
 
@@ -75,20 +79,22 @@ def collect(
     kinds = {name: types.get(kind) for name, _, kind in job.results}
     names = [name for name in result_names(job) if name in outcome.variables and (not only or name in only)]
     variables = [
-        Result(name, outcome.variables[name], kinds[name], write_result(name, outcome.variables[name], out))
+        Result(name, outcome.variables[name], kinds[name], write_result(name, outcome.variables[name], out, owner))
         for name in names
     ]
     returned = None
     if outcome.returned and (not only or RETURNED in only):
         value = unwrap_single(outcome.returned)
         same = next((one for one in variables if _is_same(one.value, value)), None)
-        returned = Result(RETURNED, outcome.returned, None, same.files if same else write_result(RETURNED, value, out))
+        returned = Result(
+            RETURNED, outcome.returned, None, same.files if same else write_result(RETURNED, value, out, owner)
+        )
     errors = [error for one in (*variables, returned) if one and one.files for error in one.files.errors]
     partial: dict[Path, int] = {}
     for name, items in outcome.partial.items():
         if items and (not only or name in only):
             folder = out / f"{_file_stem(name)}{PARTIAL}"
-            errors += _write_partial(folder, items)
+            errors += _write_partial(folder, items, owner)
             partial[folder] = len(items)
     complete = outcome.state is JobState.COMPLETED
     stale = tuple(folder for name in names if complete and (folder := out / f"{_file_stem(name)}{PARTIAL}").is_dir())
@@ -120,15 +126,16 @@ def _file_stem(name: str) -> str:
     return re.sub(r"[^\w.-]+", "-", name)
 
 
-def _write_partial(folder: Path, items: dict[int, Any]) -> list[str]:
+def _write_partial(folder: Path, items: dict[int, Any], owner: ResultOwner) -> list[str]:
     """Write the files of the items, and all their values by item to `items.json`; returns the errors."""
-    written = write_result(folder.name, items, folder.parent)
+    written = write_result(folder.name, items, folder.parent, owner)
     files = written.files if written else {}
     record = to_json_value(items, lambda blob: _blob_json(blob, files))
     path = folder / "items.json"
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        write_whole(path, [json.dumps(record, indent=1).encode()])
+        writer = owner.open_files(folder.parent)
+        writer.make_folder(folder.resolve())
+        writer.write({path: lambda file: file.write_bytes(json.dumps(record, indent=1).encode())})
     except OSError as reason:
         return [*(written.errors if written else []), f"cannot write {path}: {reason.strerror}"]
     return written.errors if written else []

@@ -7,9 +7,11 @@ for other devices that share the folder.
 from __future__ import annotations
 
 import contextlib
+import shutil
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -17,11 +19,11 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.render.delivered_frames import DeliveredFrame
-from meshwit.client.render.undoable_files import UndoableFiles, write_files
 from meshwit.model.display_text import count_text, one_line
 from meshwit.plugins.blender.frame_paths import FrameOrigin, RenderedFrames, file_version
 from meshwit.plugins.blender.render_work import OutputBaseline, Work
-from meshwit.workspace.commits.journal import hold_lock, lock_path, recover
+from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
+from meshwit.workspace.commits.undoable_files import UndoableFiles
 from meshwit.workspace.paths import have_same_start
 
 
@@ -59,7 +61,7 @@ class FrameSaver:
         by_folder: dict[Path, list[Path]] = {}
         for path in paths:
             by_folder.setdefault(path.parent, []).append(path)
-        recover([lock_path(self._folder)])
+        self._files.settle()
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:  # nobody replaces read-only files
             with contextlib.suppress(OSError):  # rendering without a peer needs no writable home
                 stack.enter_context(hold_lock(lock_path(self._folder)))
@@ -84,19 +86,19 @@ class FrameSaver:
                     target = path.with_name(f"{path.stem}.conflict-{self._job}{path.suffix}")
                     notes.append(f"{path} was changed during the render, and stays; the new file is {target.name}")
                 targets[target] = files[path]
-            self._write(targets, self._files.write)
+            self._write(targets, self._files)
         return DeliveredFrame(None, files=list(map(str, targets)), notes=notes)
 
     def save_temporary(self, files: dict[Path, Blob]) -> None:
         """Write files that only wait to become a video. Raises CommandError."""
         with self._guard_write():
-            self._write(files, write_files)
+            self._write(files, UndoableFiles(self._folder))
 
     def may_write(self, path: Path) -> bool:
         """False if a later render has put a different image there."""
         return not self.is_superseded(path) or self.record(path.parent).is_made(path)
 
-    def _write(self, files: dict[Path, Blob], write: Callable[[dict[Path, Blob], Callable[[], None]], None]) -> None:
+    def _write(self, files: dict[Path, Blob], writer: UndoableFiles) -> None:
         def record() -> None:
             for path in files:
                 self.record(path.parent).made(path)
@@ -104,7 +106,8 @@ class FrameSaver:
         for path in files:
             path.parent.mkdir(parents=True, exist_ok=True)
             self.record(path.parent).claim(path, self.origin)
-        write({path: blob for path, blob in files.items() if not _has_content(path, blob)}, record)
+        changed = {path: blob for path, blob in files.items() if not _has_content(path, blob)}
+        writer.write({path: partial(shutil.copyfile, blob.path) for path, blob in changed.items()}, record)
 
     @contextlib.contextmanager
     def _guard_write(self) -> Iterator[None]:

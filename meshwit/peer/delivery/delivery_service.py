@@ -41,6 +41,7 @@ from meshwit.peer.delivery.messages import (
     RecordQuery,
     delivery_folder,
 )
+from meshwit.peer.delivery.missing_folders import describe_missing_folder
 from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.delivery.sending_ahead import InputSending
 from meshwit.peer.engine import JobEngine
@@ -50,13 +51,14 @@ from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.system import SYSTEM
+from meshwit.system.mount_points import find_mount_point
 from meshwit.workspace.paths import remove_tree
 
 TICK_S: Final = 0.5
 COMMAND_FIRST_S: Final = 5.0
 """Time for an attached command to take the lock."""
 RETRY_S: Final = 2.0, 600.0
-"""The first and the longest pause after a delivery has failed, as it does while its disk is unplugged."""
+"""The first and the longest pause after a delivery has failed, as it does while its disk is full."""
 ANSWER_S: Final = 20.0
 """A command gets an empty page after this time, while the files of the next one are still being fetched."""
 POSTED_S: Final = 366 * 86_400.0
@@ -88,6 +90,7 @@ class _PendingDelivery:
     pause_s: float = RETRY_S[0]
     process: subprocess.Popen[bytes] | None = None
     problem: str = ""
+    missing_folder: str = ""
 
 
 class DeliveryService:
@@ -118,6 +121,8 @@ class DeliveryService:
 
     def register(self, job: str, terms: DeliveryTerms, options: JobOptions, private: PrivateJobParts) -> None:
         """Store what this device knows about a job or plan that it is submitting. Raises PeerError."""
+        if terms.folder:
+            terms = msgspec.structs.replace(terms, mount_point=find_mount_point(Path(os.fsdecode(terms.folder))))
         write_state(self.folder_of(job) / _TERMS_FILE, _OwnSubmission(terms.without_inputs(), bool(options.every)))
         if terms.is_private:
             self.private.store(job, private)
@@ -141,7 +146,16 @@ class DeliveryService:
 
     def describe_problem(self, job: str) -> str:
         """Why the latest try to deliver a job here has failed, if it has."""
-        return pending.problem if (pending := self._pending.get(job)) else ""
+        return (pending.missing_folder or pending.problem) if (pending := self._pending.get(job)) else ""
+
+    def awaits_folder(self, job: str) -> bool:
+        """Whether the folder of a job of this device was missing at the latest check."""
+        return job in self._pending and bool(self._pending[job].missing_folder)
+
+    async def describe_missing_folder(self, job: str) -> str:
+        """Check now whether a job or plan of this device must wait for its folder, and say why."""
+        terms = self.find_own_terms(job)
+        return await asyncio.to_thread(describe_missing_folder, terms) if terms else ""
 
     async def describe(self, job: str) -> DeliveryView:
         """Where the results of a job belong, and whether they have arrived."""
@@ -187,9 +201,11 @@ class DeliveryService:
         while True:
             await self._has_work.wait()
             self._processes = [process for process in self._processes if process.poll() is None]
-            for job, pending in self._pending.items():
-                with contextlib.suppress(OSError, TrustError):
-                    self._start_if_due(job, pending)
+            for job, pending in list(self._pending.items()):
+                pending.missing_folder = await asyncio.to_thread(describe_missing_folder, pending.terms)
+                if job in self._pending and not pending.missing_folder:
+                    with contextlib.suppress(OSError, TrustError):
+                        self._start_if_due(job, pending)
             if not (self._pending or self._processes):
                 self._has_work.clear()
             await asyncio.sleep(TICK_S)

@@ -46,7 +46,7 @@ from meshwit.workspace.ahead.manifest import (
 )
 from meshwit.workspace.ahead.stand_in import lay_out
 from meshwit.workspace.commits.destination import Destination
-from meshwit.workspace.commits.journal import hold_lock, journal_path, undo_folder
+from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, undo_folder
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.availability import FILE_VIEW
 from meshwit.workspace.paths import remove_tree
@@ -66,6 +66,7 @@ class DeliveryState(Protocol):
 
     def folder_of(self, job: str) -> Path: ...
     def is_pending(self, job: str) -> bool: ...
+    async def describe_missing_folder(self, job: str) -> str: ...
     def find_own_terms(self, job: str) -> DeliveryTerms | None: ...
     def find_environment(self, spec: JobSpec) -> CallerEnvironment | None: ...
 
@@ -104,7 +105,9 @@ class JobFolders:
             bodies = (record.body for record in (replay.view if replay else ()))
             encoded = [data for body in bodies if isinstance(body, ChangesRecord) for data in body.sets]
             if is_home:
-                while self._deliveries.is_pending(spec.after):
+                while self._deliveries.is_pending(spec.after) or await self._deliveries.describe_missing_folder(
+                    spec.origin
+                ):
                     await asyncio.sleep(WAIT_S)
                 opened = await asyncio.to_thread(self._open_home, spec, setup, encoded)
             else:

@@ -291,10 +291,11 @@ class WorkerEnvironment(Codec):
         code = self.registry.implementations[self.registry.offer.activities[activity].name, form]
         function, at, context = code.function, code.context_at, context or self.context
         if at is not None:
-            inner = function
+            inner, is_effect = function, self.registry.offer.activities[activity].effect
 
             def function(*values: Any) -> Any:
                 leave_scratch()
+                context.is_effect = is_effect
                 return inner(*values[:at], context, *values[at:])
 
         if code.returns is None or (context.for_program and activity == "Python.Call"):  # a caller takes any value
@@ -369,6 +370,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
         context.device, context.variables = setup.get("device", ""), setup.get("variables", {})
         context.job, context.view_access = setup.get("job", ""), setup.get("view_access")
         context.memory_bytes, context.memory_max_bytes = setup.get("memory", (0, 0))
+        context.title = setup.get("title", "")
         context.is_remote = setup.get("is_remote", False)
     function_of = partial(_workshop.function_of, context=context)
     if "borrowed" in setup:

@@ -63,13 +63,19 @@ class TaskFolder:
         self.open((), None, "")
 
     def open(
-        self, roots: Sequence[Path], start: tuple[str, int] | None, job: str, setup: FolderSetup | None = None
+        self,
+        roots: Sequence[Path],
+        start: tuple[str, int] | None,
+        job: str,
+        setup: FolderSetup | None = None,
+        title: str = "",
     ) -> None:
-        """Set the job's folders, its `RunStart` and its id; with a `setup`, its changes are logged."""
+        """Set the job's folders, its `RunStart`, its id and its title; with a `setup`, its changes are logged."""
         place = self._blobs, roots, Path(tempfile.gettempdir())
         self._reading = Context(*place)
         self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.access_log.append)
         self._writing.job, self.is_stand_in = job, self._writing.stand_in is not None
+        self._writing.title, self._writing.is_effect = title, True
         self._setup, self._log = setup, None
         self._changing: set[int] = set()
         if setup is not None:

@@ -270,7 +270,15 @@ class LeaderService:
         assert isinstance(running.leader, ScriptLeader)
         self.jobs.append(running)
         self.on_change(running)
-        self.apply(running.leader, open_folder, running.roots, running.run_start, running.id, running.folder_setup)
+        self.apply(
+            running.leader,
+            open_folder,
+            running.roots,
+            running.run_start,
+            running.id,
+            running.folder_setup,
+            running.label,
+        )
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
         if running.borrows:
             self.on_borrowing(running)

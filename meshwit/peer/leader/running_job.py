@@ -127,6 +127,11 @@ class RunningJob:
         return ascii((str(file), self.name, arguments)), int(1000 * self.started)
 
     @property
+    def label(self) -> str:
+        """Its title, or else its name."""
+        return (self.ticket.title if self.ticket else "") or self.name
+
+    @property
     def is_replicated(self) -> bool:
         """True if the job outlives its leader, so that its outcome can be read after its values are dropped."""
         return self.epoch > 0

@@ -93,10 +93,11 @@ def open_folder(
     start: tuple[str, int] | None,
     job: str,
     setup: FolderSetup | None,
+    title: str,
 ) -> list[Effect]:
     """See `TaskFolder.open`."""
     if leader.folder is not None:
-        leader.folder.open(roots, start, job, setup)
+        leader.folder.open(roots, start, job, setup, title)
     return []
 
 

@@ -174,6 +174,7 @@ class WorkerMessenger:
             failed_before=effect.path in job.failed_before,
             start=job.run_start if own else None,
             ticket=job.ticket,
+            title=job.label if own else "",
             heartbeat_s=effect.heartbeat_s,
         )
         if not own and not encoded.stored:

@@ -119,6 +119,8 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     plain_results: bool = False
     heartbeat_s: float = 0.0
     """The leader needs no more frequent heartbeats than this; 0 for the default."""
+    title: str = ""
+    """The title or name under which `meshwit undo` lists the job; only for a peer's own jobs."""
 
     @property
     def needed(self) -> list[BlobRef]:

@@ -11,6 +11,7 @@ from meshwit.files.atomic_write import write_private
 from meshwit.peer.trust.errors import TrustError
 from meshwit.system import SYSTEM
 from meshwit.system.file_replacement import replace_file
+from meshwit.system.file_sync import sync_paths
 from meshwit.system.full_disk import full_disk, is_full
 
 FILE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -38,7 +39,8 @@ def save_private(path: Path, content: bytes, *, replace: bool = True) -> None:
             full = full_disk(path)
             raise TrustError(f"{full.what}, {full.why}", full.do) from error
         raise TrustError(f"{path} cannot be written ({error.strerror})", "is the disk write protected?") from error
-    _sync_folder(path.parent)
+    with contextlib.suppress(OSError):
+        sync_paths([path.parent])
 
 
 def read_private(path: Path) -> bytes | None:
@@ -63,14 +65,3 @@ def _rename_exclusive(temporary: Path, path: Path) -> None:
         if path.exists():
             raise FileExistsError(str(path))
         os.replace(temporary, path)
-
-
-def _sync_folder(folder: Path) -> None:
-    """Makes the new name survive a power cut. Windows has no such call, and some file systems refuse it."""
-    with contextlib.suppress(OSError):
-        if (handle := SYSTEM.open_folder(folder)) is None:
-            return
-        try:
-            os.fsync(handle)
-        finally:
-            os.close(handle)

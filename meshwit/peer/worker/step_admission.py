@@ -150,8 +150,8 @@ class StepAdmission:
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
         if is_sandboxed:
             fields.update(pickles=True, functions=None)
-        if own and any(call.runs_program for call in called):
-            fields["job"] = opened.job
+        if own and any(call.runs_program or call.effect for call in called):
+            fields["job"], fields["title"] = opened.job, opened.title
         if opened.plain_results:
             fields["plain_results"] = True
         calling = opened.calling

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.files.access_log import FileAccess
-from meshwit.plugins.context import Context
+from meshwit.plugins.context import Context, find_job_files
 from meshwit.plugins.file_access.paths import make_folder, resolve_inside
 
 _APPLICATION_ID: Final = int.from_bytes(b"WIT1")
@@ -36,7 +36,7 @@ def write_index(context: Context, path: str, names: Sequence[str], texts: Sequen
     file = resolve_inside(context, path)
     if file.exists() and not file.is_file():
         raise ValueError(f'"{path}" is not a regular file')
-    make_folder(path, file)
+    make_folder(context, path, file)
     with _open_index(file, path, "rwc") as index:
         index.execute("BEGIN IMMEDIATE")
         for statement in () if append and _is_index(index) else _RESET:
@@ -45,6 +45,7 @@ def write_index(context: Context, path: str, names: Sequence[str], texts: Sequen
             if text is not None:
                 index.execute("INSERT OR IGNORE INTO names (name) VALUES (?)", [name])
                 index.execute("REPLACE INTO texts (rowid, text) SELECT id, ? FROM names WHERE name = ?", [text, name])
+        find_job_files(context).note_unrecorded(file)
         index.execute("COMMIT")
         context.record(FileAccess.ADD if append else FileAccess.WRITE, file)
         return int(index.execute("SELECT count(*) FROM names").fetchone()[0])

@@ -14,11 +14,11 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.files.access_log import FileAccess
-from meshwit.files.atomic_write import open_atomically, rename_to_new
+from meshwit.files.atomic_write import open_atomically
 from meshwit.files.media_types import media_type_of
 from meshwit.files.overwrite_protection import FileStore
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.context import Context
+from meshwit.plugins.context import Context, find_job_files
 from meshwit.plugins.file_access.paths import (
     compose_unicode,
     existing_file,
@@ -28,6 +28,7 @@ from meshwit.plugins.file_access.paths import (
     shown_path,
     sidecar_of,
 )
+from meshwit.system.file_copies import ignore_refusal
 
 
 def copy(context: Context, path: str, target: str) -> str:
@@ -38,7 +39,7 @@ def copy(context: Context, path: str, target: str) -> str:
         context.record(FileAccess.ADD, there)
         return shown_path(context, there)
     with _new_file(context, source, target) as file:
-        _copy_atomically(source, file)
+        _copy_atomically(context, source, file)
     context.record(FileAccess.ADD, file)
     return shown_path(context, file)
 
@@ -54,6 +55,8 @@ def move(context: Context, path: str, target: str) -> str:
         OSError: the disk refuses it; then nothing has changed.
     """
     source = find_path(context, path)
+    if context.led_on:
+        find_job_files(context).settle()
     moved = _move(context, path, target)
     context.record(FileAccess.REMOVE, source)
     context.record(FileAccess.ADD, moved)
@@ -68,31 +71,32 @@ def _move(context: Context, path: str, target: str) -> str:
             f'there is no "{path}", but "{shown_path(context, there)}": taken as moved before the interruption',
         )
         return shown_path(context, there)
-    source = _own_entry(context, path)
+    source, files = _own_entry(context, path), find_job_files(context)
     if there.exists() and there.samefile(source):
         is_alike = compose_unicode(there.name).casefold() == compose_unicode(source.name).casefold()
         if is_alike and there.parent.samefile(source.parent):
             if there.name != source.name:  # `a.JPG` to `a.jpg`
-                return shown_path(context, source.replace(there))
+                files.move(source, there)
+                return shown_path(context, there)
         elif context.led_on:  # the new name was created, but the old one not yet removed
-            source.unlink()
+            files.delete(source)
             return shown_path(context, there)
     with _new_file(context, source, target) as file:
         try:
-            rename_to_new(source, file)
+            files.move(source, file)
         except OSError as reason:
             if reason.errno != errno.EXDEV:
                 raise
-            _copy_atomically(source, file)
-            source.unlink()
+            _copy_atomically(context, source, file)
+            files.delete(source)
     return shown_path(context, file)
 
 
 def delete(context: Context, path: str) -> None:
-    """Delete a file permanently. Raises as `move`."""
+    """Delete a file. Raises as `move`."""
     file = find_path(context, path)
     if not context.led_on or resolve_inside(context, path).exists():
-        _own_entry(context, path).unlink()
+        find_job_files(context).delete(_own_entry(context, path))
     context.record(FileAccess.REMOVE, file)
 
 
@@ -116,7 +120,7 @@ def _place(context: Context, name: str, target: str) -> Path:
 def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     """Provide an unused target path. Another program may still take it, so the block must not overwrite."""
     place = _place(context, source.name, target)
-    make_folder(target, place)
+    make_folder(context, target, place)
     if source.suffix and not place.suffix and not place.exists():
         warn(
             "extension-mismatch",
@@ -146,12 +150,13 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
         )
 
 
-def _copy_atomically(source: Path, file: Path) -> None:
+def _copy_atomically(context: Context, source: Path, file: Path) -> None:
     """Copy a file, naming the copy only once it is complete."""
 
     def name(part: Path, file: Path) -> None:
-        shutil.copystat(source, part)
-        rename_to_new(part, file)
+        with ignore_refusal():
+            shutil.copystat(source, part)
+        find_job_files(context).place(part, file, may_replace=False)
 
     with source.open("rb") as content:
         try:

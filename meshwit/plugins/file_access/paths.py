@@ -14,10 +14,10 @@ from meshwit.blob import Blob
 from meshwit.files.access_log import FileAccess
 from meshwit.files.atomic_write import open_atomically
 from meshwit.files.media_types import media_type_of
-from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, keep_original, move_aside
+from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, name_aside, name_original
 from meshwit.files.received_files import sent_content
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.context import Context
+from meshwit.plugins.context import Context, find_job_files
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Handles a file that is about to be overwritten; True if it has reported what happens to it."""
@@ -107,9 +107,9 @@ def write_file(context: Context, path: str, fill: Callable[[BinaryIO], object]) 
     file = resolve_inside(context, path)
     if path.endswith(("/", os.sep)) or file.is_dir():
         raise ValueError(f'"{path}" is a folder: the name of a file is needed')
-    make_folder(path, file)
+    make_folder(context, path, file)
     try:
-        with open_atomically(file, durable=True) as out:
+        with open_atomically(file, durable=True, rename=find_job_files(context).place) as out:
             fill(out)
     except OSError as reason:
         raise OSError(reason.errno, f'"{path}" cannot be written: {reason.strerror}') from None
@@ -117,10 +117,10 @@ def write_file(context: Context, path: str, fill: Callable[[BinaryIO], object]) 
     return shown_path(context, file)
 
 
-def make_folder(path: str, file: Path) -> None:
+def make_folder(context: Context, path: str, file: Path) -> None:
     """Creates the folder of a file that a script names. Raises OSError."""
     try:
-        file.parent.mkdir(parents=True, exist_ok=True)
+        find_job_files(context).make_folder(file.parent)
     except (FileExistsError, NotADirectoryError):
         raise OSError(f'"{path}" leads through a file, not a folder') from None
 
@@ -154,7 +154,7 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
     elif replaced is Replaced.CHANGED and _is_image_or_video(file):
-        warn("file-kept", f'"{path}" was changed since a script wrote it: it is kept as "{move_aside(file).name}"')
+        warn("file-kept", f'"{path}" was changed since a script wrote it: it is kept as "{move_aside(context, file)}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
     store.record_saved(file, checksum, context.start)
@@ -169,7 +169,14 @@ def _is_image_or_video(file: Path) -> bool:
     return media_type_of(file.name).startswith(("image/", "video/"))
 
 
-def preserve_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
+def move_aside(context: Context, file: Path, choose_name: Callable[[Path], Path] = name_aside) -> str:
+    """Rename a user's file that is about to be replaced, and return its new name. Raises OSError."""
+    find_job_files(context).move(file, other := choose_name(file))
+    context.record(FileAccess.SET_ASIDE, other)
+    return other.name
+
+
+def preserve_camera_file(context: Context, file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
     """Rename a camera's photo or video before it is replaced, with a warning. Raises OSError.
 
     Args:
@@ -179,10 +186,8 @@ def preserve_camera_file(file: Path, path: str, kind: str, *, is_other: bool, ke
     """
     what = f"another {kind}" if is_other else f"the original of this {kind}"
     if keeps:
-        warn(
-            "file-kept",
-            f'"{path}" was {what}: it is kept as "{(move_aside if is_other else keep_original)(file).name}"',
-        )
+        kept = move_aside(context, file, name_aside if is_other else name_original)
+        warn("file-kept", f'"{path}" was {what}: it is kept as "{kept}"')
     else:
         warn("file-replaced", f'"{path}" was {what}, and is replaced')
 

@@ -468,7 +468,7 @@ class Images(Controller):
             raise ValueError(f'"{path}" does not have the extension of a writable image format: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_load_for_format(kind, image), kind, quality)
-        save(context, path, content, lambda file, was: overwrite_guard.preserve_photo(file, path, image, was))
+        save(context, path, content, lambda file, was: overwrite_guard.preserve_photo(context, file, path, image, was))
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

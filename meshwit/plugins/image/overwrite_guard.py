@@ -10,6 +10,7 @@ from meshwit.blob import Blob
 from meshwit.files.overwrite_protection import Replaced
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import preserve_camera_file
 from meshwit.plugins.image.file_formats import Picture, open_image
 from meshwit.plugins.image.metadata.exif import is_original, preserved_exif, taken_at
@@ -24,7 +25,7 @@ _ALIKE_FROM: Final = 0.8
 """Threshold for the brightness correlation of two thumbnails. Resizing, recolouring and watermarks stay above it."""
 
 
-def preserve_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
+def preserve_photo(context: Context, file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
     """Handle a photo that is about to be replaced; see `file_access.paths.Spare`.
 
     Args:
@@ -51,7 +52,7 @@ def preserve_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: 
     except (ValueError, OSError):
         return False
     if is_of_camera:
-        preserve_camera_file(file, path, "photo", is_other=is_other, keeps=keeps)
+        preserve_camera_file(context, file, path, "photo", is_other=is_other, keeps=keeps)
     return is_of_camera
 
 

@@ -12,7 +12,6 @@ from typing import Any, Final, NamedTuple
 from meshwit.bench.capabilities import find_arch
 from meshwit.files.access_log import FileAccess
 from meshwit.lang.value_text import text_of
-from meshwit.model.display_text import one_line
 from meshwit.model.job_variables import IN_RUN_VARIABLE
 from meshwit.plugins.context import Context
 from meshwit.programs.execution import NESTING_VARIABLE, execute
@@ -22,7 +21,7 @@ from meshwit.programs.run_preparation import CallerFolder, CommandOptions, Prepa
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.programs.studies import SEARCHED_BYTES, check_columns, compile_patterns, output_text, result_row
 from meshwit.programs.templates import Inputs, Template
-from meshwit.workspace.commits.journal import hold_lock, lock_path
+from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
 from meshwit.workspace.commits.rerun_placement import RunCourse
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.entries import EntryKind, content_size, read_end
@@ -106,7 +105,8 @@ def _run_here(call: ScriptRun, context: Context, host: RunHost) -> RunReply:
     """Calls in other processes may share files with this one, so a repeat keeps them from applying their changes."""
     folder = CallerFolder(context.resolve("."), context.blobs, os.environ, Audience.HOME)
     folder.view = ViewTerms(find_arch()) if is_wanted(os.environ) and IN_RUN_VARIABLE not in os.environ else None
-    settlement = Settlement(folder, context.job or folder.token, f"Program.Run {one_line(call.command, 60)}")
+    settlement = Settlement(folder, context.job or folder.token, context.title or "Program.Run")
+    settlement.destination.syncs_at_once = True
     outcome: SettledRun | RunCourse = RunCourse()
     with contextlib.ExitStack() as stack:
         for attempt in itertools.count():

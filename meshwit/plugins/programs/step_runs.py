@@ -73,7 +73,9 @@ class StepRuns:
 
     @cached_property
     def _settlement(self) -> Settlement:
-        return Settlement(self._folder, self._context.job or self._folder.token, "Program.Run")
+        settlement = Settlement(self._folder, self._context.job or self._folder.token, self._context.title)
+        settlement.destination.syncs_at_once = True
+        return settlement
 
     def prepare(self, number: int, peer: PeerId, *, is_home: bool, is_own: bool, has_view: bool) -> object:
         """The request for an item's program, or the message with which the item fails on that peer."""

@@ -161,7 +161,10 @@ class Tables(Controller):
             book = io.BytesIO()
             spreadsheets.write_sheet(book, names, cells_of(names, rows), sheet, resolve_inside(context, path))
             return save(
-                context, path, book.getvalue(), lambda file, _: spreadsheets.preserve_workbook(file, path, sheet)
+                context,
+                path,
+                book.getvalue(),
+                lambda file, _: spreadsheets.preserve_workbook(context, file, path, sheet),
             )
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.codec import ColumnTable
 from meshwit.extras import install_command
-from meshwit.files.overwrite_protection import move_aside
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.context import Context
+from meshwit.plugins.file_access.paths import move_aside
 from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.header_detection import Row, parse_rows
 from meshwit.plugins.tables.sheet_warnings import refuse_sparse_sheet, warn_unread_cells
@@ -135,7 +136,7 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def preserve_workbook(file: Path, what: str, title: str) -> bool:
+def preserve_workbook(context: Context, file: Path, what: str, title: str) -> bool:
     """Rename a workbook saved by another program, since a table cannot keep its titles, formulas or comments.
 
     Warns that its sheet is lost if the new one has a different `title`.
@@ -157,7 +158,7 @@ def preserve_workbook(file: Path, what: str, title: str) -> bool:
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
             return False
-    kept = f'it is kept as "{move_aside(file).name}"'
+    kept = f'it is kept as "{move_aside(context, file)}"'
     warn(
         "file-kept",
         f'"{what}" was saved by another program: {kept}; the new one has no formulas, links, comments or formats',

@@ -204,4 +204,4 @@ class Videos(Controller):
             raise ValueError(
                 f'"{path}" does not have the extension of a file of type {video.media_type}: {", ".join(endings)}'
             )
-        save(context, path, video, lambda file, was: overwrite_guard.preserve_video(file, path, video, was))
+        save(context, path, video, lambda file, was: overwrite_guard.preserve_video(context, file, path, video, was))

@@ -7,12 +7,13 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.files.overwrite_protection import Replaced
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import preserve_camera_file
 from meshwit.plugins.video.decoding import open_video
 from meshwit.plugins.video.metadata import VideoMetadata
 
 
-def preserve_video(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
+def preserve_video(context: Context, file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
     """Rename a camera original before a video replaces it; False if the file is not an original.
 
     Args:
@@ -34,5 +35,5 @@ def preserve_video(file: Path, path: str, video: Blob, was: Replaced, *, keeps: 
             is_other = old.started_at != VideoMetadata(new).started_at
     except (ValueError, OSError):
         return False
-    preserve_camera_file(file, path, "video", is_other=is_other, keeps=keeps)
+    preserve_camera_file(context, file, path, "video", is_other=is_other, keeps=keeps)
     return True

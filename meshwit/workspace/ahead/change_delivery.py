@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
+from meshwit.system.mount_points import find_mount_point, is_mounted
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
 from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, PathState
 from meshwit.workspace.ahead.manifest import OMITTED_FOLDER
@@ -56,7 +57,7 @@ class FolderArrival:
     ) -> None:
         self.state = FolderState(store)
         self._log, self._destination, self._store, self._fetch = log, destination, store, fetch
-        self._may_reject = may_reject
+        self._may_reject, self._mount_point = may_reject, find_mount_point(log.folder)
         self.withheld: set[bytes] = set()
         """The paths of rejected sets."""
         self._verified: dict[bytes, object] = {}
@@ -74,11 +75,13 @@ class FolderArrival:
 
     def _apply(self, change_set: ChangeSet) -> None:
         log, logged = self._log, LoggedSet(change_set, is_foreign=True)
-        if not log.folder.is_dir():
+        if not (log.folder.is_dir() and is_mounted(self._mount_point)):
             raise FileNotFoundError(errno.ENOENT, "the job's folder is missing", str(log.folder))
         changes = {path: change for path, change in change_set.changes.items() if change.kind is not EntryKind.OMITTED}
         differing = {path for path in changes if not (self._is_as_expected(path) or self._is_respelled(path, changes))}
-        of_others = {path for path in differing if not self._is_from_job(path)}
+        of_others = {
+            path for path in differing if not (self._is_from_job(path) or self._is_remnant(path, changes[path]))
+        }
         forked = differing - (of_others - self.withheld)
         if self._may_reject and not forked.isdisjoint(change_set.updated):
             log.append(replace(logged, is_rejected=True))
@@ -150,6 +153,17 @@ class FolderArrival:
         """Whether this disk finds another changed file under a path, as after a rename that changes only case."""
         exists = os.path.lexists(self._log.folder / os.fsdecode(path))
         return exists and (listed := listed_spelling(self._log.folder, path)) != path and listed in changes
+
+    def _is_remnant(self, path: bytes, change: PathEntry) -> bool:
+        """Whether a new file is what a power cut has left of an earlier try to apply this change."""
+        status = status_of(self._file(path))
+        if (
+            status is None
+            or change.kind is not EntryKind.FILE
+            or self.state.find(path).entry.kind is not EntryKind.ABSENT
+        ):
+            return False
+        return stat.S_ISREG(status.st_mode) and (status.st_mtime_ns == change.modified_ns or not status.st_size)
 
     def _is_from_job(self, path: bytes) -> bool:
         if (status := status_of(self._file(path))) is None or self._log.has_written(self._locate(path)):

@@ -20,7 +20,8 @@ import msgspec
 from meshwit.blob import BlobSource
 from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
 from meshwit.workspace.ahead.manifest import describe_omitted, read_entry
-from meshwit.workspace.commits.journal import hold_lock, lock_path, recover
+from meshwit.workspace.commits.journal import recover
+from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
     Content,

@@ -16,7 +16,7 @@ import psutil
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
 from meshwit.workspace.ahead.change_log import ChangeLog
-from meshwit.workspace.commits.journal import undo_folder
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
 from meshwit.workspace.paths import CACHE_FOLDER, status_of
 

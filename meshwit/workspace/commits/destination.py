@@ -9,31 +9,21 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import shutil
 import stat
 import threading
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
-
-import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
-from meshwit.system.file_copies import copy_ownership
 from meshwit.system.file_leases import is_open_for_writing
 from meshwit.workspace.commits import undo
-from meshwit.workspace.commits.journal import FolderJournal
+from meshwit.workspace.commits.journal import FolderJournal, note_job_log
+from meshwit.workspace.commits.transaction_plan import TransactionPlan
 from meshwit.workspace.commits.transactions import (
-    Appended,
-    AttributeChange,
-    Placed,
-    Taken,
     Transaction,
-    checksum_of,
-    free_names,
 )
 from meshwit.workspace.commits.validation import (
     Approval,
@@ -56,7 +46,7 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
-from meshwit.workspace.folder_listing import is_internal_name, staging_name
+from meshwit.workspace.folder_listing import is_internal_name
 from meshwit.workspace.observations import CurrentFiles, FileStatus, find_outdated
 from meshwit.workspace.paths import (
     display_path,
@@ -81,11 +71,13 @@ class CompletionRecord(NamedTuple):
 
     Attributes:
         note: is called before that, with the changes as they take effect and the `AppliedAttempt.conflicts`.
+        has_job_log: one of the files is the user's, such as a job log or a result table.
     """
 
     files: Sequence[Path] = ()
     write: Callable[[], object] = lambda: None
     note: Callable[[Entries, list[str]], object] | None = None
+    has_job_log: bool = False
 
 
 NO_RECORD: Final = CompletionRecord()
@@ -110,6 +102,8 @@ class Destination:
     Attributes:
         job, title: name the journal, which is created at the first change.
         kept_files: how many files have been replaced or deleted.
+        syncs_at_once: new files are durable when `apply` returns. A job needs this if it would not repeat a task
+            whose files a power cut has destroyed, because it has no `CompletionRecord` for recovery to remove.
     """
 
     def __init__(self, folder: Path, store: BlobSource, job: str, title: str = "") -> None:
@@ -119,7 +113,7 @@ class Destination:
         self._lock = threading.Lock()
         self._written: set[bytes] = set()
         self._unpruned_bytes = 0
-        self._has_work_in_place = False
+        self._has_work_in_place = self._has_job_log = self.syncs_at_once = False
 
     def note_work_in_place(self) -> None:
         """Let `undo` report that the journal does not cover all of the job."""
@@ -161,6 +155,9 @@ class Destination:
                 if self._has_work_in_place:
                     self._journal.mark_incomplete()
                 undo.prune(only_if_due=True)
+            if record.has_job_log and not self._has_job_log:
+                self._has_job_log = True
+                note_job_log(self._journal.path)
             with self._journal.locked():
                 outcome = self._apply(self._journal, attempt, label, record)
             if self._unpruned_bytes > undo.PRUNE_EVERY_BYTES:
@@ -198,7 +195,7 @@ class Destination:
             current[path] = CurrentPath() if is_new else self._look_up(path, attempt)
         if isinstance(verdict := validate(attempt, current), Discard):
             return verdict
-        plan = _TransactionPlan(self._folder, journal, attempt, current, label)
+        plan = TransactionPlan(self._folder, journal, attempt, current, label)
         plan.add(verdict.actions)
         if record.note is not None:
             record.note(plan.describe(verdict.actions), plan.conflicts)
@@ -206,7 +203,9 @@ class Destination:
         try:
             with journal.staging([file.spare for file in plan.staged]):
                 for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
-                    plan.stage(file, self._store)
+                    with _naming_errors(file.path):
+                        plan.stage(file, self._store)
+                journal.sync_ahead(plan.transaction, always=self.syncs_at_once)
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
                         return describe_conflict(edited)
@@ -265,165 +264,13 @@ class Destination:
             return have_same_start(old, new, now.size)
 
 
-class _StagedFile(NamedTuple):
-    path: bytes
-    spare: bytes
-    change: PathEntry
-    now: PathEntry
-    is_append: bool
-
-
-class _TransactionPlan:
-    """Turns actions into steps. Nothing in the folder changes before `stage`."""
-
-    def __init__(
-        self, folder: Path, journal: FolderJournal, attempt: Attempt, current: dict[bytes, CurrentPath], label: str
-    ) -> None:
-        self.transaction = Transaction(time.time_ns())
-        self.staged: list[_StagedFile] = []
-        self.conflicts: list[str] = []
-        self._folder, self._journal, self._attempt, self._label = folder, journal, attempt, label
-        self._current = current
-        self._vacated: set[bytes] = set()
-        self._made: set[bytes] = set()
-        self._spares: dict[bytes, bytes] = {}
-
-    def add(self, actions: dict[bytes, FileAction]) -> None:
-        changes = self._attempt.changes
-        spares = {}
-        for path, action in reversed(actions.items()):
-            is_replaced = action in (FileAction.PUT, FileAction.MOVE) and changes[path].kind is not EntryKind.FOLDER
-            if self._current_entry(path).kind is EntryKind.FOLDER and (action is FileAction.DELETE or is_replaced):
-                self.transaction.removed_folders.append((path, self._current_entry(path).mode))
-                self.transaction.folder_times.append((path, self._current_entry(path).modified_ns))
-                self._vacated.add(path)
-        for path, action in actions.items():
-            if action is FileAction.MOVE:
-                source = changes[path].source
-                spares[path] = self._name_spare(path)
-                self.transaction.taken.append(Taken(source, spares[path], is_moved=True))
-                self._vacated.add(source)
-        for path, action in actions.items():
-            if action is FileAction.DELETE:
-                self._keep(path, is_replaced=False)
-        for path, action in actions.items():
-            change = changes[path]
-            if action is not FileAction.DELETE:
-                for parent in parents(path):
-                    self._make_folder(parent, 0o755)
-            if action is FileAction.PUT and change.kind is EntryKind.FOLDER:
-                self._keep(path, is_replaced=False)
-                self._make_folder(path, change.mode)
-                self._set_attributes(path, PathEntry(EntryKind.FOLDER, mode=change.mode | 0o700), change)
-            elif action is FileAction.MOVE:
-                moved = self._current[change.source].entry
-                self._keep(path, is_replaced=False)
-                self.transaction.placed.append(Placed(path, spares[path], moved.size, moved.modified_ns))
-                self._set_attributes(path, moved, change)
-            elif action is FileAction.SET_ATTRIBUTES:
-                self._set_attributes(path, self._current_entry(path), change)
-            elif action is not FileAction.DELETE:
-                self._write(path, change, action)
-
-    def describe(self, actions: dict[bytes, FileAction]) -> Entries:
-        """After `add`: the changes under the names and with the times that they get."""
-        changes, names = self._attempt.changes, {file.spare: file.path for file in self.staged}
-        made = {changes[path].source: ABSENT_ENTRY for path, action in actions.items() if action is FileAction.MOVE}
-        for path, action in actions.items():
-            change = msgspec.structs.replace(changes[path], modified_ns=self._time_of(changes[path]), age_ns=0)
-            made[names[self._spares[path]] if action is FileAction.KEEP_BOTH else path] = change
-        return made
-
-    def _write(self, path: bytes, change: PathEntry, action: FileAction) -> None:
-        now, target = self._current_entry(path), path
-        if action is FileAction.KEEP_BOTH:
-            name = next(free_names(self._folder / os.fsdecode(path), f"conflict-{self._label}")).name
-            target, now = path[: path.rfind(b"/") + 1] + os.fsencode(name), ABSENT_ENTRY
-            cause = "was also written by another run" if self._current[path].is_from_job else "changed while it ran"
-            cause = cause if self._attempt.is_finished else "is not replaced by an unfinished run"
-            self.conflicts.append(
-                f"{display_path(path)} {cause}; its version is saved as {display_path(os.fsencode(name))}"
-            )
-        elif action is FileAction.PUT and now.kind is not EntryKind.ABSENT:
-            target = self._current[path].listed_as or path
-            self._keep(target, is_replaced=now.kind is EntryKind.FILE, now=now)
-        self._spares[path] = self._name_spare(path)
-        self.staged.append(_StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))
-
-    def stage(self, staged: _StagedFile, store: BlobSource) -> None:
-        path, spare, change, now, is_append = staged
-        file = self._folder / os.fsdecode(spare)
-        assert change.content is not None
-        with open_content(change.content, store) as content:
-            if change.same_as:
-                is_new = change.same_as in self._spares and not change.is_file
-                original = self._spares[change.same_as] if is_new else change.same_as
-                SYSTEM.hard_link(self._folder / os.fsdecode(original), file)
-            elif change.kind is EntryKind.LINK:
-                file.symlink_to(os.fsdecode(content.read()))
-            else:
-                with file.open("xb") as copy:
-                    shutil.copyfileobj(content, copy, 1 << 20)
-        if is_append:
-            with file.open("rb") as addition:
-                step = Appended(path, spare, now.size, now.modified_ns, file.stat().st_size, checksum_of(addition))
-            self.transaction.appended.append(step)
-            return
-        if change.kind is not EntryKind.LINK and not change.same_as:
-            if change.source == path and now.kind is EntryKind.FILE:
-                copy_ownership(self._folder / os.fsdecode(path), file)
-            self._set_time(file, change, now)
-            with contextlib.suppress(PermissionError):  # some disks have no modes
-                file.chmod(change.mode)
-        status = file.lstat()
-        self.transaction.placed.append(Placed(path, spare, status.st_size, status.st_mtime_ns))
-
-    def _set_time(self, file: Path, change: PathEntry, replaced: PathEntry) -> None:
-        modified_ns = self._time_of(change)
-        os.utime(file, ns=(modified_ns, modified_ns))
-        # On a disk with coarse times, concurrent runs would take the new version for the one that they saw.
-        if not change.modified_ns and describe_status(file.stat()).version[2:] == replaced.version[2:]:
-            os.utime(file, ns=(modified_ns, modified_ns + 2 * 10**9))
-
-    def _time_of(self, change: PathEntry) -> int:
-        return change.modified_ns or max(1, self.transaction.at_ns - change.age_ns)
-
-    def _set_attributes(self, path: bytes, before: PathEntry, change: PathEntry) -> None:
-        is_folder = change.kind is EntryKind.FOLDER
-        mode = change.mode | (0o700 if is_folder and not self._attempt.is_trusted else 0)
-        after = mode, self._time_of(change)
-        if after != (before.mode, before.modified_ns):
-            self.transaction.attributes.append(AttributeChange(path, (before.mode, before.modified_ns), after))
-
-    def _keep(self, path: bytes, *, is_replaced: bool, now: PathEntry | None = None) -> None:
-        if (now or self._current_entry(path)).kind not in (EntryKind.ABSENT, EntryKind.FOLDER):
-            self.transaction.taken.append(Taken(path, self._name_kept(path), is_replaced=is_replaced))
-            self._vacated.add(path)
-
-    def _name_kept(self, path: bytes) -> bytes:
-        return self._journal.name_kept_file(self._folder / os.fsdecode(self._find_surviving_parent(path)))
-
-    def _make_folder(self, path: bytes, mode: int) -> None:
-        if path not in self._made and self._current_entry(path).kind is not EntryKind.FOLDER:
-            self._made.add(path)
-            self.transaction.made_folders.append((path, mode))
-
-    def _name_spare(self, path: bytes) -> bytes:
-        """A name in the nearest folder that stays, so that the file inherits its group and access list."""
-        return self._find_surviving_parent(path) + os.fsencode(staging_name())
-
-    def _find_surviving_parent(self, path: bytes) -> bytes:
-        parent = b"/" if path.startswith(b"/") else b""
-        for folder in parents(path):
-            if self._current_entry(folder).kind is not EntryKind.FOLDER:
-                break
-            parent = folder + b"/"
-        return parent
-
-    def _current_entry(self, path: bytes) -> PathEntry:
-        """What has this name once the steps so far have been taken."""
-        current = self._current[path]
-        return ABSENT_ENTRY if (current.listed_as or path) in self._vacated or path in self._vacated else current.entry
+@contextlib.contextmanager
+def _naming_errors(path: bytes) -> Iterator[None]:
+    """Put a file's own name into the message of an error, since the user has never seen its staged name."""
+    try:
+        yield
+    except OSError as reason:
+        raise OSError(reason.errno, f"{display_path(path)}: {reason.strerror or reason}") from None
 
 
 def _is_being_written(file: Path, path: bytes, attempt: Attempt) -> bool:

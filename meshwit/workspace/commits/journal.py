@@ -1,49 +1,52 @@
-"""Records every transaction before it happens, so that it can be completed or reversed after a kill, or undone later.
+"""Records every transaction before it happens, so that it can be reversed after a kill or a power cut, or undone later.
 
-A job has one journal for each folder. A record is a phase byte, a length, a checksum and the `Transaction`. The phase
-is overwritten in place, which works on a full disk. One process at a time changes a folder: it locks that folder's lock
-file, and notes there which record is unfinished. The next process to get the lock reverses that record first.
+A job has one journal for each folder. One process at a time changes a folder: it locks that folder's lock file, and
+notes there which record is unfinished. The next process to get the lock settles that record first.
+
+A power cut also loses recent writes, such as this note. We rely on `fsync`, and on a disk keeping the order of its
+changes to names, as journalling file systems do. There are two kinds of transaction:
+
+- One that **changes existing files** waits for the disk. Its staged files, its record and all earlier transactions are
+  durable before it touches anything, and its steps are durable before its phase says so. The same holds for a reversal.
+- One that **only adds files** puts nothing at risk, so its contents are synced later, with its `SyncGroup`. If that
+  never happens, recovery compares the files with the checksums in the record, and reverses it if one is damaged.
 """
 
 from __future__ import annotations
 
 import contextlib
-import enum
 import errno
 import hashlib
 import os
-import re
-import struct
 import time
 import uuid
-import zlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
 import msgspec
 
 from meshwit.files.atomic_write import open_atomically
-from meshwit.lazy import lazy_module
-from meshwit.system import SYSTEM
+from meshwit.system.file_replacement import remove_file
+from meshwit.system.file_sync import sync_paths
+from meshwit.system.mount_points import find_mount_point, is_mounted
+from meshwit.workspace.commits.journal_file import UNFINISHED_PHASES, JournalFile, JournalRecord, Phase
+from meshwit.workspace.commits.journal_folders import hold_lock, journal_lock_path, journal_path, list_undo_folders
+from meshwit.workspace.commits.sync_groups import GroupMarker, SyncGroup, list_markers
+from meshwit.workspace.commits.transaction_checks import has_begun_placing, is_in_effect, select_lost
 from meshwit.workspace.commits.transactions import Transaction, TransactionSteps
 from meshwit.workspace.folder_listing import KEPT_FOLDER
-
-_platformdirs = lazy_module("platformdirs")
+from meshwit.workspace.paths import status_of
 
 FORMAT: Final = 1
-_HEAD: Final = struct.Struct("<BII")
-_LOCK_POLL_S: Final = 0.005
+SYNCED_ADDITIONS_MAX: Final = 10
+"""In each group, this many transactions that only add files wait for their record. A power cut can leave the files of
+further ones incomplete and unrecorded, as it can without meshwit. A higher number slows down very short runs."""
 _OTHER_KEPT: Final = "other-kept"
-
-
-class Phase(enum.IntEnum):
-    """How far a transaction has come. Reversal passes through the same phases backwards."""
-
-    TAKING = 0
-    PLACING = 1
-    DONE = 2
-    REVERSED = 3
+_IN_PLACE: Final = "in-place"
+_UNRECORDED: Final = "unrecorded"
+_LOGGED: Final = "logged"
 
 
 class JournalHeader(msgspec.Struct, frozen=True):
@@ -54,6 +57,7 @@ class JournalHeader(msgspec.Struct, frozen=True):
     folder: bytes
     kept: bytes
     format: int = FORMAT
+    mount_point: bytes = b""
 
 
 class _Unfinished(msgspec.Struct, frozen=True):
@@ -65,49 +69,37 @@ class _Unfinished(msgspec.Struct, frozen=True):
     is_undo: bool = False
 
 
-def undo_folder() -> Path:
-    """Where this user's journals are."""
-    home = os.environ.get("MESHWIT_HOME", "").strip()
-    base = Path(home).expanduser().absolute() if home else Path(_platformdirs.user_state_dir("meshwit", False))
-    return base / "undo"
-
-
-def _folder_key(folder: Path) -> str:
-    return hashlib.sha256(os.fsencode(os.path.realpath(folder))).hexdigest()[:16]
-
-
-def journal_path(folder: Path, job: str) -> Path:
-    """The folder with the journal of a job's changes to a folder."""
-    return undo_folder() / f"{re.sub(r'[^A-Za-z0-9-]', '_', job)[:64]}.{_folder_key(folder)}"
-
-
-def lock_path(folder: Path, purpose: str = "changes") -> Path:
-    """The lock file for a folder."""
-    return undo_folder() / "locks" / f"{_folder_key(folder)}.{purpose}"
-
-
-@contextlib.contextmanager
-def hold_lock(path: Path) -> Iterator[BinaryIO]:
-    """Wait for a lock file, and yield it. Raises OSError."""
-    if not path.parent.is_dir():
-        path.parent.parent.mkdir(0o700, parents=True, exist_ok=True)
-        path.parent.mkdir(exist_ok=True)
-    with open(os.open(path, os.O_RDWR | os.O_CREAT | getattr(os, "O_BINARY", 0), 0o600), "r+b", 0) as file:
-        while not SYSTEM.try_lock(file.fileno()):
-            time.sleep(_LOCK_POLL_S)
-        yield file
+def list_journals() -> list[FolderJournal]:
+    """Return this user's journals, except those of later releases."""
+    found = []
+    for undo_folder in list_undo_folders():
+        for header in undo_folder.glob("*/job"):
+            with contextlib.suppress(OSError, ValueError):
+                found.append(FolderJournal.open(header.parent))
+    return found
 
 
 def recover(paths: Sequence[Path] | None = None) -> None:
-    """Reverse what killed processes left unfinished, for these lock files or for all.
+    """Settle what kills and power cuts have left unfinished, for these lock files or in all journals.
 
     What fails here is tried again, and reported, before the next change to that folder.
     """
-    for path in (undo_folder() / "locks").glob("*.changes") if paths is None else paths:
+    journals = list_journals() if paths is None else []
+    for path in paths or {journal.lock_path for journal in journals}:
         with contextlib.suppress(OSError, ValueError):
-            if path.stat().st_size:
+            has_note = (status := status_of(path)) is not None and status.st_size
+            if has_note or list_markers(path.parent.parent, path.stem):
                 with hold_lock(path) as lock:
-                    _finish(lock)
+                    _settle_folder(path, lock)
+    for journal in journals:
+        with contextlib.suppress(OSError, ValueError):
+            journal.settle_unmarked()
+
+
+def note_job_log(journal: Path) -> None:
+    """Note in a journal, if it exists, that a file of the user lists the job's runs as done."""
+    with contextlib.suppress(OSError):
+        (journal / _LOGGED).touch()
 
 
 class FolderJournal:
@@ -120,63 +112,110 @@ class FolderJournal:
     def __init__(self, path: Path, header: JournalHeader) -> None:
         self.path, self.header = path, header
         self.folder, self.kept = Path(os.fsdecode(header.folder)), Path(os.fsdecode(header.kept))
-        self._file = path / "journal"
+        self.file, self.lock_path = JournalFile(path / "journal"), journal_lock_path(path)
+        self._staging_prefix = f".{hashlib.sha256(os.fsencode(path.name)).hexdigest()[:16]}"
         self._lock: BinaryIO | None = None
+        self._group: SyncGroup | None = None
+        self._synced_before = 0
         self._kept_for: dict[Path, Path] = {}
 
     @classmethod
     def open(cls, path: Path) -> FolderJournal:
-        """An existing journal. Raises ValueError if it is damaged or of a later release."""
+        """Return an existing journal; see `has_header`. Raises ValueError if it is of a later release."""
         try:
             header = msgspec.msgpack.decode((path / "job").read_bytes(), type=JournalHeader)
-        except msgspec.MsgspecError as reason:
-            raise ValueError(f"{path} is damaged: {reason}") from None
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            header = JournalHeader(path.stem, "", b"", os.fsencode(path / "kept"))
         if header.format > FORMAT:
             raise ValueError(f"{path} was written by a later version of meshwit")
         return cls(path, header)
 
     @classmethod
-    def create(cls, folder: Path, job: str, title: str) -> FolderJournal:
-        """The journal for a job's changes to a folder, which several processes may share."""
-        undo_folder().mkdir(0o700, parents=True, exist_ok=True)
-        (path := journal_path(folder, job)).mkdir(exist_ok=True)
-        kept = path / "kept" if _is_same_disk(path, folder) else folder / KEPT_FOLDER / path.name
-        header = JournalHeader(job, title, os.fsencode(folder), os.fsencode(kept))
-        if not (path / "job").exists():
-            with open_atomically(path / "job") as file:
-                file.write(msgspec.msgpack.encode(header))
-        return cls(path, header)
+    def create(cls, folder: Path, job: str, title: str, path: Path | None = None) -> FolderJournal:
+        """Return the journal for a job's changes to a folder, which several processes may share.
 
-    @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
-        """Keep other processes from changing the folder, after reversing what a killed one left."""
-        with hold_lock(lock_path(self.folder)) as self._lock:
-            _finish(self._lock)
-            yield
+        Args:
+            path: an existing journal whose header is to be restored.
+        """
+        path = path or journal_path(folder, job)
+        path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        path.mkdir(exist_ok=True)
+        kept = path / "kept" if _is_same_disk(path, folder) else folder / KEPT_FOLDER / path.name
+        header = JournalHeader(job, title, os.fsencode(folder), os.fsencode(kept), mount_point=find_mount_point(folder))
+        journal = cls(path, header)
+        if not ((path / "job").exists() and cls.open(path).has_header):
+            journal.file.path.touch()
+            with open_atomically(path / "job", durable=True) as file:
+                file.write(msgspec.msgpack.encode(header))
+            sync_paths([path, path.parent])
+        return journal
+
+    @property
+    def has_header(self) -> bool:
+        """False if the header is damaged. Then the folder is unknown, and only the job's id is left."""
+        return bool(self.header.folder)
+
+    @property
+    def has_folder(self) -> bool:
+        """False while the folder or its drive is missing. Its files would all seem deleted, so nothing is settled."""
+        return self.has_header and is_mounted(self.header.mount_point) and self.folder.is_dir()
+
+    @property
+    def has_job_log(self) -> bool:
+        """See `note_job_log`."""
+        return (self.path / _LOGGED).exists()
 
     @property
     def is_incomplete(self) -> bool:
         """Whether some of the job's tasks may have worked in the folder itself."""
-        return (self.path / "in-place").exists()
+        return (self.path / _IN_PLACE).exists()
 
     def mark_incomplete(self) -> None:
         """See `is_incomplete`."""
         with contextlib.suppress(OSError):
-            (self.path / "in-place").touch()
+            (self.path / _IN_PLACE).touch()
+
+    def note_unrecorded(self, file: Path) -> None:
+        """Note a file that the job changes without a transaction."""
+        with contextlib.suppress(OSError):
+            self._add_to_list(_UNRECORDED, file)
+
+    def list_unrecorded(self) -> list[Path]:
+        """See `note_unrecorded`."""
+        return self._read_list(_UNRECORDED)
+
+    def _add_to_list(self, name: str, path: Path) -> None:
+        with (self.path / name).open("ab") as file:
+            file.write(os.fsencode(path) + b"\0")
+
+    def _read_list(self, name: str) -> list[Path]:
+        try:
+            paths = (self.path / name).read_bytes().split(b"\0")[:-1]
+        except FileNotFoundError:
+            return []
+        # A power cut can leave null bytes here, and an empty path would be the current folder.
+        return [Path(os.fsdecode(path)) for path in dict.fromkeys(paths) if path]
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other processes from changing the folder, after settling what an interrupted one left."""
+        with hold_lock(self.lock_path) as self._lock:
+            _settle_folder(self.lock_path, self._lock)
+            yield
+
+    # --- kept files --------------------------------------------------------------------------------------------------
 
     def list_kept_folders(self) -> list[Path]:
         """Where files are kept: one folder for each disk on which the job has replaced or deleted any."""
-        try:
-            others = (self.path / _OTHER_KEPT).read_bytes().split(b"\0")[:-1]
-        except FileNotFoundError:
-            others = []
-        return [self.kept, *(Path(os.fsdecode(folder)) for folder in others)]
+        return [self.kept, *self._read_list(_OTHER_KEPT)]
 
     def name_kept_file(self, folder: Path) -> bytes:
         """A new name under which a file of this folder can be kept. Names sort by age."""
         if (kept := self._kept_for.get(folder)) is None:
             kept = self._kept_for[folder] = self._choose_kept_folder(folder)
-        kept.mkdir(0o700, parents=True, exist_ok=True)
+        if not kept.is_dir():
+            kept.mkdir(0o700, parents=True, exist_ok=True)
+            sync_paths([kept.parent, self.path / _OTHER_KEPT])
         return os.fsencode(kept / f"{time.time_ns():020}-{uuid.uuid4().hex[:8]}")
 
     def _choose_kept_folder(self, folder: Path) -> Path:
@@ -185,89 +224,8 @@ class FolderJournal:
             if existing.is_dir() and _is_same_disk(existing, folder):
                 return kept
         kept = self.path / "kept" if _is_same_disk(self.path, folder) else folder / KEPT_FOLDER / self.path.name
-        with (self.path / _OTHER_KEPT).open("ab") as others:
-            others.write(os.fsencode(kept) + b"\0")
+        self._add_to_list(_OTHER_KEPT, kept)
         return kept
-
-    @contextlib.contextmanager
-    def staging(self, staged: list[bytes]) -> Iterator[None]:
-        """Within `locked`: let the block create these files and `commit`. They are removed in any case."""
-        with self._unfinished(self._file.stat().st_size if self._file.exists() else 0, staged):
-            yield
-
-    def commit(self, transaction: Transaction, record: Callable[[], object]) -> list[str]:
-        """Within `staging`: perform a transaction, and `record` it. An exception reverses both. Returns notes."""
-        body, steps = msgspec.msgpack.encode(transaction), TransactionSteps(self.folder, transaction)
-        with self._file.open("ab") as file:
-            offset = file.tell()
-            file.write(_HEAD.pack(Phase.TAKING, len(body), zlib.crc32(body)) + body)
-            if transaction.taken:  # after a power cut, only this record says where the files went
-                file.flush()
-                os.fsync(file.fileno())
-        steps.take()
-        self._set_phase(offset, Phase.PLACING)
-        steps.place()
-        record()
-        self._set_phase(offset, Phase.DONE)
-        return list(steps.notes.values())
-
-    def undo(self, offset: int, transaction: Transaction) -> dict[bytes, str]:
-        """Within `locked`: reverse a transaction. The files that it created are kept too. Returns notes."""
-        moved = {step.spare for step in transaction.taken}
-        created = [step.spare for step in transaction.placed if step.spare not in moved]
-        with self._unfinished(offset, created, is_undo=True) as notes:
-            self._set_phase(offset, Phase.PLACING)
-        return notes
-
-    def records(self, offset: int = 0) -> Iterator[tuple[int, Phase, Transaction]]:
-        """The complete records from an offset on, with their offsets."""
-        with contextlib.suppress(FileNotFoundError), self._file.open("rb") as file:
-            file.seek(offset)
-            while len(head := file.read(_HEAD.size)) == _HEAD.size:
-                phase, length, checksum = _HEAD.unpack(head)
-                if not length or len(body := file.read(length)) < length or zlib.crc32(body) != checksum:
-                    return
-                yield offset, Phase(phase), msgspec.msgpack.decode(body, type=Transaction)
-                offset += _HEAD.size + length
-
-    @contextlib.contextmanager
-    def _unfinished(self, offset: int, staged: list[bytes], *, is_undo: bool = False) -> Iterator[dict[bytes, str]]:
-        assert self._lock is not None
-        notes: dict[bytes, str] = {}
-        data = msgspec.msgpack.encode(_Unfinished(os.fsencode(self.path), offset, staged, is_undo))
-        try:
-            self._lock.seek(0)
-            if self._lock.write(data) != len(data):
-                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            yield notes
-        finally:
-            notes |= _finish(self._lock)
-
-    def _settle(self, unfinished: _Unfinished) -> dict[bytes, str]:
-        """Reverse the record unless it is done, and remove the staged files."""
-        offset, notes = unfinished.offset, {}
-        if (found := next(self.records(offset), None)) is None:
-            with contextlib.suppress(FileNotFoundError):
-                os.truncate(self._file, offset)
-        elif found[1] in (Phase.TAKING, Phase.PLACING):
-            steps = TransactionSteps(self.folder, found[2])
-            if found[1] is Phase.PLACING:
-                if not unfinished.is_undo:
-                    steps.unrecord()
-                steps.unplace()
-                self._set_phase(offset, Phase.TAKING)
-            steps.untake()
-            self._set_phase(offset, Phase.REVERSED)
-            notes = steps.notes
-        for name in unfinished.staged:
-            if os.path.lexists(file := self.folder / os.fsdecode(name)):
-                with contextlib.suppress(OSError):
-                    if unfinished.is_undo:
-                        file.rename(os.fsdecode(self.name_kept_file(file.parent)))
-                file.unlink(missing_ok=True)
-        if found is None or found[1] is not Phase.DONE:
-            self.remove_empty_folders()
-        return notes
 
     def remove_empty_folders(self) -> None:
         """Leave no trace in the job's folder if nothing is kept there."""
@@ -276,27 +234,228 @@ class FolderJournal:
                 with contextlib.suppress(OSError):
                     folder.rmdir()
 
-    def _set_phase(self, offset: int, phase: Phase) -> None:
-        with self._file.open("r+b", 0) as file:
-            file.seek(offset)
-            file.write(bytes([phase]))
+    # --- transactions ------------------------------------------------------------------------------------------------
+
+    def name_staged_file(self) -> str:
+        """Return a new name for `staging`. Recovery deletes files of such names, so never give one to a moved file."""
+        return f"{self._staging_prefix}{os.urandom(8).hex()}.part"
+
+    @contextlib.contextmanager
+    def staging(self, staged: list[bytes]) -> Iterator[None]:
+        """Within `locked`: let the block create these files and `commit`. They are removed in any case."""
+        with self._unfinished(self.file.size, staged):
+            yield
+
+    def sync_ahead(self, transaction: Transaction, *, always: bool = False) -> None:
+        """Within `staging`: make durable what a transaction needs before its `commit`. Large files take seconds.
+
+        Args:
+            always: sync the staged files even if it only adds them.
+        """
+        staged = [self.folder / os.fsdecode(name) for name in transaction.list_staged()]
+        if not transaction.only_adds:
+            # Earlier additions may be the copies of what it deletes, and another process may have made them.
+            markers = list_markers(self.path.parent, self.lock_path.stem, with_own=True)
+            first = min((marker.offset for marker in markers if marker.journal == self.path), default=0)
+            earlier = self._list_touched(self._read_additions(max(first, self._synced_before)))
+            sync_paths([*staged, *earlier, *(file.parent for file in staged)])
+            self._synced_before = self.file.size
+        elif always:
+            sync_paths(staged)
+
+    def commit(self, transaction: Transaction, record: Callable[[], object]) -> list[str]:
+        """After `sync_ahead`: perform a transaction, and `record` it. An exception reverses both. Returns notes."""
+        assert self._group is not None
+        steps = TransactionSteps(self.folder, transaction)
+        offset = self.file.append(transaction, Phase.TAKING if transaction.needs_phases else Phase.PLACING)
+        self._group.additions += transaction.only_adds
+        if not transaction.only_adds or self._group.additions <= SYNCED_ADDITIONS_MAX:
+            sync_paths([self.file.path])
+        steps.take()
+        if transaction.needs_phases:
+            self._advance(offset, transaction, Phase.PLACING)
+        steps.place()
+        record()
+        self._advance(offset, transaction, Phase.DONE)
+        return list(steps.notes.values())
+
+    def undo(self, record: JournalRecord) -> dict[bytes, str]:
+        """Within `locked`: reverse a transaction. The files that it created are kept too. Returns notes."""
+        with self._unfinished(record.offset, record.transaction.list_staged(), is_undo=True) as notes:
+            self._advance(record.offset, record.transaction, Phase.PLACING)
+        return notes
+
+    def restore_leftovers(self, transaction: Transaction) -> dict[bytes, str]:
+        """Within `locked`: try again with the part of a reversed transaction that was obstructed. Returns notes."""
+        steps = TransactionSteps(self.folder, transaction)
+        with self._unfinished(self.file.size, transaction.list_staged(), is_undo=True):
+            steps.unplace()
+            steps.untake()
+        return steps.notes
+
+    @contextlib.contextmanager
+    def _unfinished(self, offset: int, staged: list[bytes], *, is_undo: bool = False) -> Iterator[dict[bytes, str]]:
+        assert self._lock is not None
+        notes: dict[bytes, str] = {}
+        data = msgspec.msgpack.encode(_Unfinished(os.fsencode(self.path), offset, staged, is_undo))
+        with self._join_group(offset, is_undo=is_undo) as group:
+            try:
+                group.note_staged(staged, durable=group.additions < SYNCED_ADDITIONS_MAX)
+                self._lock.seek(0)
+                if self._lock.write(data) != len(data):
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                yield notes
+            finally:
+                notes |= self._settle_noted(_Unfinished(b"", offset, staged, is_undo))
+                self._lock.truncate(0)
+
+    def _advance(self, offset: int, transaction: Transaction, phase: Phase) -> None:
+        """Set a phase. If existing files are at stake, it reaches the disk between the steps before and after."""
+        if transaction.only_adds:
+            self.file.set_phase(offset, phase)
+            return
+        names = *transaction.list_touched(), *transaction.list_record_files()
+        sync_paths(self.folder / os.fsdecode(name) for name in names)
+        self.file.set_phase(offset, phase)
+        sync_paths([self.file.path])
+
+    # --- groups ------------------------------------------------------------------------------------------------------
+
+    @contextlib.contextmanager
+    def _join_group(self, offset: int, *, is_undo: bool) -> Iterator[SyncGroup]:
+        while True:
+            if (group := self._group) is not None and group.is_undo == is_undo:
+                with group.in_use:
+                    if group.is_open:
+                        yield group
+                        return
+            if is_undo:
+                self._group = SyncGroup(self.path, None, partial(sync_paths, [self.folder, self.file.path]))
+            else:
+                self._group = SyncGroup(self.path, offset, partial(self._sync_group, offset))
+
+    def _sync_group(self, offset: int) -> None:
+        """Runs on the group's thread, while further transactions are made."""
+        additions = self._read_additions(offset)
+        sync_paths([self.file.path, *self._list_touched(additions)])
+        if logs := {name for record in additions for name in record.transaction.list_record_files()}:
+            # A job log also has lines of the next group by now. Recovery can only remove those whose records it finds.
+            with hold_lock(self.lock_path):
+                sync_paths([self.file.path, *(self.folder / os.fsdecode(name) for name in logs)])
+
+    def _read_additions(self, offset: int) -> list[JournalRecord]:
+        """Return the records from an offset on that no later transaction has made durable."""
+        additions: list[JournalRecord] = []
+        for record in self.file.read(offset):
+            if not record.transaction.only_adds:
+                additions.clear()
+            elif record.phase is not Phase.REVERSED:
+                additions.append(record)
+        return additions
+
+    def _list_touched(self, records: Iterable[JournalRecord]) -> list[Path]:
+        names = dict.fromkeys(name for record in records for name in record.transaction.list_touched())
+        return [self.folder / os.fsdecode(name) for name in names]
+
+    # --- recovery ----------------------------------------------------------------------------------------------------
+
+    def settle_unmarked(self) -> None:
+        """Reverse the unfinished records that neither a note nor a marker names, as 0.1.2 left after a power cut."""
+        if not (any(self.file.read(phases=UNFINISHED_PHASES)) and self.has_folder):
+            return
+        with self.locked():
+            for record in reversed(list(self.file.read(phases=UNFINISHED_PHASES))):
+                # As in an undo, the job log stays: other jobs may have written to it since.
+                with self._unfinished(record.offset, record.transaction.list_staged(), is_undo=True):
+                    if has_begun_placing(self.folder, record.transaction):  # that release did not sync its phases
+                        self._advance(record.offset, record.transaction, Phase.PLACING)
+
+    def _settle_noted(self, unfinished: _Unfinished) -> dict[bytes, str]:
+        """Reverse the record unless it is done, and remove the staged files."""
+        notes = {}
+        if (record := next(self.file.read(unfinished.offset), None)) is None:
+            self.file.truncate(unfinished.offset)
+        elif record.phase in UNFINISHED_PHASES:
+            notes = self._reverse(record, is_undo=unfinished.is_undo)
+        self._remove_staged(unfinished.staged, keeps=unfinished.is_undo)
+        if record is None or record.phase is not Phase.DONE:
+            self.remove_empty_folders()
+        return notes
+
+    def _settle_groups(self, markers: Sequence[GroupMarker]) -> None:
+        """Leave each transaction of abandoned groups whole and durable, or reversed."""
+        is_undo = any(marker.is_undo for marker in markers)
+        offset = min(marker.offset for marker in markers)
+        records = list(self.file.read(offset))
+        additions = [] if is_undo else self._read_additions(offset)
+        lost = {record.offset for record in select_lost(self.folder, additions)}
+        for record in reversed(records):
+            is_lost, transaction = record.offset in lost, record.transaction
+            if record.phase not in UNFINISHED_PHASES and not is_lost:
+                continue
+            if not (is_lost or is_undo) and record.phase is Phase.PLACING and is_in_effect(self.folder, transaction):
+                self._advance(record.offset, transaction, Phase.DONE)  # its job may already count on it
+            else:
+                self._reverse(record, is_undo=is_undo)
+                self._remove_staged(transaction.list_staged(), keeps=is_undo or record.phase is Phase.DONE)
+        if not is_undo:
+            self.file.truncate(records[-1].end if records else offset)
+        for name in {name for marker in markers for name in marker.list_staging_folders()}:
+            for file in (self.folder / os.fsdecode(name)).glob(f"{self._staging_prefix}*.part"):
+                remove_file(file)
+        self.remove_empty_folders()
+        sync_paths([*self._list_touched(additions), self.file.path])
+
+    def _reverse(self, record: JournalRecord, *, is_undo: bool) -> dict[bytes, str]:
+        offset, _, phase, transaction = record
+        steps = TransactionSteps(self.folder, transaction)
+        if phase is not Phase.TAKING:
+            if not is_undo:
+                steps.unrecord()
+            steps.unplace()
+            self._advance(offset, transaction, Phase.TAKING)
+        steps.untake()
+        self._advance(offset, transaction, Phase.REVERSED)
+        return steps.notes
+
+    def _remove_staged(self, staged: Iterable[bytes], *, keeps: bool) -> None:
+        for name in staged:
+            if os.path.lexists(file := self.folder / os.fsdecode(name)):
+                if keeps:
+                    with contextlib.suppress(OSError):
+                        file.rename(os.fsdecode(self.name_kept_file(file.parent)))
+                file.unlink(missing_ok=True)
 
 
-def _finish(lock: BinaryIO) -> dict[bytes, str]:
+def _settle_folder(path: Path, lock: BinaryIO) -> None:
+    """Markers come first, since after a power cut the note may be an outdated one."""
+    abandoned: dict[Path, list[GroupMarker]] = {}
+    for marker in filter(GroupMarker.is_abandoned, list_markers(path.parent.parent, path.stem)):
+        abandoned.setdefault(marker.journal, []).append(marker)
+    for journal_folder, markers in abandoned.items():
+        if (journal := _open_if_kept(journal_folder)) is not None:
+            if not journal.has_folder:
+                continue
+            journal._settle_groups(markers)
+        for marker in markers:
+            remove_file(marker.path)
     lock.seek(0)
     if not (data := lock.read()):
-        return {}
-    try:
+        return
+    with contextlib.suppress(msgspec.MsgspecError):  # the note itself was cut short, so nothing has happened yet
         unfinished = msgspec.msgpack.decode(data, type=_Unfinished)
-        journal = FolderJournal.open(Path(os.fsdecode(unfinished.journal)))
-    except (msgspec.MsgspecError, FileNotFoundError):  # the note itself was cut short, so nothing has happened yet
-        notes = {}
-    else:
-        if not journal.folder.is_dir():  # its disk may come back
-            return {}
-        notes = journal._settle(unfinished)
+        if (journal := _open_if_kept(Path(os.fsdecode(unfinished.journal)))) is not None:
+            if not journal.has_folder:
+                return
+            journal._settle_noted(unfinished)
     lock.truncate(0)
-    return notes
+
+
+def _open_if_kept(path: Path) -> FolderJournal | None:
+    try:
+        return FolderJournal.open(path)
+    except FileNotFoundError:
+        return None
 
 
 def _is_same_disk(one: Path, other: Path) -> bool:

@@ -11,7 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshwit.system import SYSTEM
-from meshwit.workspace.commits.journal import lock_path, recover
+from meshwit.workspace.commits.journal import recover
+from meshwit.workspace.commits.journal_folders import lock_path
+from meshwit.workspace.commits.sync_groups import sync_all_groups
 
 
 @contextlib.contextmanager
@@ -20,7 +22,7 @@ def recovery_after_kill(folder: Path) -> Iterator[None]:
     if os.sep != "/" or not (shell := shutil.which("sh")):
         yield
         return
-    script = 'read _ || { [ -s "$0" ] && exec "$1" -P -m "$2" "$0"; }'
+    script = 'read _ || exec "$1" -P -m "$2" "$0"'
     watcher = subprocess.Popen(
         [shell, "-c", script, lock_path(folder), sys.executable, __spec__.name],
         stdin=subprocess.PIPE,
@@ -31,6 +33,7 @@ def recovery_after_kill(folder: Path) -> Iterator[None]:
     try:
         yield
     finally:
+        sync_all_groups()
         watcher.communicate(b"\n")
 
 

@@ -26,10 +26,15 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from meshwit.files.atomic_write import rename_to_new
 from meshwit.system import SYSTEM
+from meshwit.system.file_copies import ignore_refusal
 from meshwit.system.file_replacement import replace_file
+from meshwit.system.rewritten_files import replace_rewritten
 from meshwit.workspace.paths import display_path, fold_name, have_same_start, status_of
 
+INHERITED_MODE: Final = -1
+"""Leaves the mode as the system has set it."""
 _TIME_RESOLUTION_NS: Final = 2 * 10**9
 """Of FAT, the coarsest disk."""
 _OBSTACLES: Final = FileExistsError, FileNotFoundError, IsADirectoryError, NotADirectoryError, PermissionError
@@ -45,12 +50,19 @@ class Taken(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Placed(msgspec.Struct, frozen=True, array_like=True):
-    """A staged or moved file that gets a name; its size and time identify it later."""
+    """A staged or moved file that gets a name; its size and time identify it later.
+
+    Attributes:
+        checksum: of its content; None if that is always synced ahead.
+        is_rewritten: the task wrote into the file of this name, instead of replacing it.
+    """
 
     path: bytes
     spare: bytes
     size: int
     modified_ns: int
+    checksum: int | None = None
+    is_rewritten: bool = False
 
 
 class Appended(msgspec.Struct, frozen=True, array_like=True):
@@ -79,6 +91,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         removed_folders, made_folders: with their modes, in the order of removal and creation.
         folder_times: of the removed folders.
         records: files that record the task as done, with their earlier sizes; -1 if they did not exist.
+        renamed: files that go straight to a free name, so that a kill never hides them. `spare` is the old name.
     """
 
     at_ns: int
@@ -90,6 +103,35 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     attributes: list[AttributeChange] = []
     records: list[tuple[bytes, int]] = []
     folder_times: list[tuple[bytes, int]] = []
+    renamed: list[Placed] = []
+
+    @property
+    def only_adds(self) -> bool:
+        """Whether all existing files keep their names and contents."""
+        return not (self.taken or self.renamed or self.appended or self.removed_folders)
+
+    @property
+    def needs_phases(self) -> bool:
+        """Whether `unplace` could mistake a file that is still to be taken for a result, as in a swap."""
+        return any(step.is_moved or self.made_folders for step in self.taken)
+
+    def list_staged(self) -> list[bytes]:
+        """Return the spare names of the new contents."""
+        moved = {step.spare for step in self.taken}
+        return [step.spare for step in self.placed if step.spare not in moved] + [step.spare for step in self.appended]
+
+    def list_touched(self) -> list[bytes]:
+        """Return the files and folders that must be synced to make the steps durable."""
+        files = [step.path for step in self.placed if step.checksum is not None] if self.only_adds else []
+        files += [step.path for step in self.appended]
+        names = [name for step in self.taken for name in (step.spare, step.path)]
+        names += [name for step in (*self.placed, *self.renamed) for name in (step.path, step.spare)]
+        names += [path for path, _ in (*self.removed_folders, *self.made_folders)]
+        return [*files, *dict.fromkeys(map(os.path.dirname, names))]
+
+    def list_record_files(self) -> list[bytes]:
+        """Return the paths of the `records`."""
+        return [path for path, _ in self.records]
 
 
 def checksum_of(file: BinaryIO) -> int:
@@ -111,6 +153,7 @@ class TransactionSteps:
         self.notes: dict[bytes, str] = {}
         self._folder, self._transaction = folder, transaction
         self._linked: set[bytes] = set()
+        self._kept = {step.path: step.spare for step in transaction.taken if not step.is_moved}
         paths = {step.path for step in transaction.taken} | {step.path for step in transaction.placed}
         self._spellings = Counter(fold_name(os.fsdecode(path)) for path in paths)
 
@@ -139,12 +182,22 @@ class TransactionSteps:
             file = self._file(step.path)
             if step.path not in self._linked and self._find(step.path):
                 raise FileExistsError(errno.EEXIST, f"{display_path(step.path)} exists")
-            replace_file(self._file(step.spare), file)
+            if step.is_rewritten and step.path in self._linked:
+                replace_rewritten(self._file(step.spare), file)
+            else:
+                replace_file(self._file(step.spare), file)
+        for step in self._transaction.renamed:
+            _rename(self._file(step.spare), self._file(step.path))
         for addition in self._transaction.appended:
             with self._file(addition.spare).open("rb") as staged, self._file(addition.path).open("ab") as target:
                 shutil.copyfileobj(staged, target, 1 << 20)
         for change in reversed(self._transaction.attributes):  # children first: a folder may become inaccessible
             self._set_attributes(change.path, *change.after)
+
+    def place_without_keeping(self) -> None:
+        """Perform the second phase alone, which overwrites the files to be replaced. This cannot be reversed."""
+        self._linked.update(self._kept)
+        self.place()
 
     def unplace(self) -> None:
         """Reverse as much of the second phase as has happened."""
@@ -154,6 +207,9 @@ class TransactionSteps:
         for addition in self._transaction.appended:
             with self._record_obstacles(addition.path):
                 self._truncate(addition)
+        for step in reversed(self._transaction.renamed):
+            with self._record_obstacles(step.spare):
+                self._rename_back(step)
         for step in reversed(self._transaction.placed):
             with self._record_obstacles(step.path):
                 self._withdraw(step)
@@ -171,6 +227,8 @@ class TransactionSteps:
             with self._record_obstacles(step.path):
                 self._restore(step)
             if not os.path.lexists(spare := self._file(step.spare)):
+                if not os.path.lexists(self._file(step.path)):
+                    self._note_missing(step.path)
                 continue
             if step.is_moved:  # its spare name is hidden
                 with contextlib.suppress(*_OBSTACLES):
@@ -203,14 +261,31 @@ class TransactionSteps:
         is_untouched = abs(status.st_mtime_ns - change.after[1]) <= _TIME_RESOLUTION_NS
         if is_untouched or stat.S_ISDIR(status.st_mode):
             self._set_attributes(change.path, *change.before)
+        elif change.before[0] != status.st_mode & 0o777:
+            self._note_changed(change.path)
 
     def _withdraw(self, step: Placed) -> None:
         if os.path.lexists(spare := self._file(step.spare)) or (status := self._find(step.path)) is None:
             return
-        if (status.st_size, status.st_mtime_ns) == (step.size, step.modified_ns):
+        if step.path in self._kept and not os.path.lexists(self._file(self._kept[step.path])):
+            return  # this is still the original
+        if status.st_mtime_ns == step.modified_ns and status.st_size <= step.size:  # a power cut may have shortened it
             replace_file(self._file(step.path), spare)
         else:
-            self.notes[step.path] = f"{display_path(step.path)} was changed afterwards, and stays as it is"
+            self._note_changed(step.path)
+
+    def _rename_back(self, step: Placed) -> None:
+        file, source = self._file(step.path), self._file(step.spare)
+        status, at_source = status_of(file), status_of(source)
+        is_respelled = fold_name(str(file)) == fold_name(str(source))
+        if status is None or (status.st_size, status.st_mtime_ns) != (step.size, step.modified_ns):
+            if at_source is None:
+                self._note_missing(step.spare)
+        elif at_source and status.st_nlink > 1 and os.path.samestat(status, at_source) and not is_respelled:
+            file.unlink()  # `rename_to_new` was interrupted while the file had both names
+        else:
+            source.parent.mkdir(parents=True, exist_ok=True)
+            _rename(file, source)
 
     def _restore(self, step: Taken) -> None:
         file, spare = self._file(step.path), self._file(step.spare)
@@ -239,13 +314,22 @@ class TransactionSteps:
             os.truncate(file, addition.size)
             self._set_attributes(addition.path, -1, addition.modified_ns)
         else:
-            self.notes[addition.path] = f"{display_path(addition.path)} was changed afterwards, and stays as it is"
+            self._note_changed(addition.path)
+
+    def _note_changed(self, path: bytes) -> None:
+        self.notes[path] = f"{display_path(path)} was changed afterwards, and stays as it is"
+
+    def _note_missing(self, path: bytes) -> None:
+        self.notes[path] = (
+            f"{display_path(path)} is not restored: the job moved it, and it was changed or removed there"
+        )
 
     def _set_attributes(self, path: bytes, mode: int, modified_ns: int) -> None:
         file = self._file(path)
-        with contextlib.suppress(PermissionError):  # some disks have no modes, and only owners can set times
+        with ignore_refusal():
             if mode >= 0 and (before := stat.S_IMODE(file.stat().st_mode)) & 0o777 != mode:
                 file.chmod(before & ~0o777 | mode)
+        with ignore_refusal():
             if modified_ns:
                 os.utime(file, ns=(modified_ns, modified_ns))
 
@@ -258,6 +342,14 @@ class TransactionSteps:
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)
+
+
+def _rename(source: Path, target: Path) -> None:
+    """Rename a file without replacing another. The target may be the same file in another spelling."""
+    if fold_name(str(source)) == fold_name(str(target)) and target.exists() and target.samefile(source):
+        replace_file(source, target)
+    else:
+        rename_to_new(source, target)
 
 
 def free_names(file: Path, label: str) -> Iterator[Path]:

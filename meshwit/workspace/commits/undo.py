@@ -1,4 +1,4 @@
-"""Lists and reverses what jobs did to folders, and limits what is kept for that."""
+"""Lists the jobs that can be undone, and limits what is kept for that."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.files.eviction import DAY_S, CacheEntry, evict
-from meshwit.workspace.commits.journal import FolderJournal, Phase, undo_folder
-from meshwit.workspace.commits.transactions import Transaction
-from meshwit.workspace.paths import display_path, remove_tree
+from meshwit.workspace.commits.journal import FolderJournal, list_journals
+from meshwit.workspace.commits.journal_folders import undo_folder
+from meshwit.workspace.paths import remove_tree
 
 KEPT_DAYS: Final = 7
 """After a job's last change. Longer keeps deleted files on the disk; shorter may not cover a weekend and a holiday."""
@@ -31,20 +31,12 @@ class UndoableJob(NamedTuple):
     at: float
 
 
-class UndoReport(NamedTuple):
-    """What an undo did: the numbers of files, and what it left as it is."""
-
-    restored: int
-    removed: int
-    notes: list[str]
-
-
 def list_jobs() -> list[UndoableJob]:
     """The jobs that have a journal, oldest first."""
     found = []
-    for file in undo_folder().glob("*/job"):
-        with contextlib.suppress(OSError, ValueError):
-            found.append(UndoableJob(FolderJournal.open(file.parent), file.stat().st_mtime))
+    for journal in list_journals():
+        with contextlib.suppress(OSError):
+            found.append(UndoableJob(journal, (journal.path / "job").stat().st_mtime))
     return sorted(found, key=lambda job: job.at)
 
 
@@ -59,43 +51,6 @@ def _list_kept(journal: FolderJournal) -> Iterator[tuple[Path, int]]:
             for entry in entries:
                 with contextlib.suppress(OSError):
                     yield Path(entry.path), entry.stat(follow_symlinks=False).st_size
-
-
-def undo_job(journal: FolderJournal, *, dry_run: bool = False) -> UndoReport:
-    """Reverse a job's transactions, the last one first. Raises OSError."""
-    restored: set[bytes] = set()
-    created: set[bytes] = set()
-    notes: list[str] = []
-    has_records = False
-    with journal.locked():
-        for offset, phase, transaction in reversed(list(journal.records())):
-            if phase is not Phase.DONE:
-                continue
-            if expired := _find_expired(transaction):  # its outputs may be all that is left
-                notes.append(f"{display_path(expired)} is no longer kept, so the changes of that run stay")
-                continue
-            left = {} if dry_run else journal.undo(offset, transaction)
-            notes += left.values()
-            has_records |= bool(transaction.records)
-            moved = {step.spare for step in transaction.taken if step.is_moved}
-            targets = {step.path: step.spare in moved for step in transaction.placed}
-            existed = {step.path for step in transaction.taken} | {step.path for step in transaction.appended}
-            existed.update(step.path for step in transaction.attributes if step.path not in targets)
-            new = {path for path, is_moved in targets.items() if not is_moved} - existed
-            restored.difference_update(new)
-            restored.update(existed - left.keys())
-            created.update(new - left.keys())
-    if not (restored or created or notes):
-        notes.append("no change of the job is left to reverse")
-    if journal.is_incomplete:
-        notes.append("changes of Python calls on this device, and of runs in place, are not recorded, and stay")
-    if has_records:
-        notes.append("a job log or result table is not changed: delete any that lists these runs before --resume")
-    return UndoReport(len(restored), len(created), list(dict.fromkeys(notes)))
-
-
-def _find_expired(transaction: Transaction) -> bytes:
-    return next((step.path for step in transaction.taken if not (step.is_moved or os.path.lexists(step.spare))), b"")
 
 
 def forget_job(journal: FolderJournal) -> None:

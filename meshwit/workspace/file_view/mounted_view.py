@@ -21,7 +21,7 @@ from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.local_services import answer_connects, find_listener
 from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
-from meshwit.workspace.commits.journal import undo_folder
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem

@@ -33,7 +33,7 @@ from meshwit.system.home import find_homes
 from meshwit.system.mounting.device_paths import list_instruction_sets
 from meshwit.system.mounting.local_services import find_listener
 from meshwit.workspace.ahead.stand_in import find_stand_in
-from meshwit.workspace.commits.journal import undo_folder
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
 from meshwit.workspace.file_view.call_commits import CallCommits
 from meshwit.workspace.file_view.exports import ExportedFiles

@@ -300,8 +300,14 @@ class QueuedJobs(JobRequests):
         await self._amend(job, self.scheduled.timetable.plans[job].ticket, "cancel", {"cancelled": True})
         return self.known_jobs.leader(job) is None
 
+    def interrupted(self) -> list[JobView]:
+        """As `JobRequests.interrupted`, without the jobs that cannot continue until their folder is back."""
+        return [view for view in super().interrupted() if not self.deliveries.awaits_folder(view.id)]
+
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """As `JobRequests.resume`; a scheduled job starts now."""
+        if missing := await self.deliveries.describe_missing_folder(job):
+            raise PeerError(missing, "connect its disk, or move it back")
         ticket = self.known_jobs.ticket(job)
         if ticket is None and not self.scheduled.is_waiting(job):
             view = next((view for view in await self.jobs(job) if view.id == job and not view.program), None)

@@ -302,6 +302,8 @@ class ScheduledJobs:
         engine.blobs.reserve(name, [*pinned, *name_uploads(payload.roots)])
         if not job or job in replication.stored_jobs.specs or replication.core.jobs.is_led(job):
             return
+        if missing := await self.deliveries.describe_missing_folder(name):
+            raise PeerError(missing)
         if spec.submitter == engine.me and (renewed := await renew_inputs(spec.delivery, self._home)):
             if self.timetable.progress(name).cancelled:
                 return

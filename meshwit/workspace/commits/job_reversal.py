@@ -1,0 +1,115 @@
+"""Reverses all transactions of a job, and accounts for every change that stays."""
+
+from __future__ import annotations
+
+import heapq
+import os
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from meshwit.workspace.commits.journal import FolderJournal
+from meshwit.workspace.commits.journal_file import JournalRecord, Phase
+from meshwit.workspace.commits.sync_groups import sync_all_groups
+from meshwit.workspace.commits.transactions import Transaction
+from meshwit.workspace.paths import display_path
+
+
+class UndoReport(NamedTuple):
+    """What an undo did, in numbers of files. It is complete unless `missing` describes changes that stay."""
+
+    restored: int
+    removed: int
+    missing: list[str]
+    hints: list[str]
+
+
+def undo_job(journals: Sequence[FolderJournal], *, dry_run: bool = False) -> UndoReport:
+    """Reverse the transactions in the journals of one job, the last one first. Raises OSError."""
+    reversal = _Reversal(dry_run=dry_run)
+    histories = [[(journal, record) for record in reversal.read(journal)] for journal in journals]
+    # Each journal keeps its own order, even if the clock was set back meanwhile.
+    for journal, record in reversed(list(heapq.merge(*histories, key=lambda entry: entry[1].transaction.at_ns))):
+        reversal.reverse(journal, record.offset)
+    sync_all_groups()
+    hints = []
+    if not (reversal.restored or reversal.removed or reversal.missing):
+        hints.append("no change of the job is left to reverse")
+    elif any(journal.has_job_log for journal in journals):
+        hints.append("a job log or result table is not changed: delete any that lists these runs before --resume")
+    return UndoReport(len(reversal.restored), len(reversal.removed), list(dict.fromkeys(reversal.missing)), hints)
+
+
+def describe_obstacle(journal: FolderJournal) -> str:
+    """Return why nothing in a journal can be reversed now, and what to do; empty if there is no such reason."""
+    if not journal.has_header:
+        return f"the journal {journal.path} is damaged; to repair it, run this command in the job's folder"
+    if not journal.has_folder:
+        return f"the job's folder {journal.folder} is not there; connect its disk, or move it back"
+    return ""
+
+
+class _Reversal:
+    """Collects the files that are restored or removed, by their full paths."""
+
+    def __init__(self, *, dry_run: bool) -> None:
+        self.restored: set[bytes] = set()
+        self.removed: set[bytes] = set()
+        self.missing: list[str] = []
+        self._dry_run = dry_run
+
+    def read(self, journal: FolderJournal) -> list[JournalRecord]:
+        """Return the records of a journal, and note the changes that it does not cover."""
+        if obstacle := describe_obstacle(journal):
+            self.missing.append(obstacle)
+            return []
+        journal.settle_unmarked()
+        with journal.locked():
+            records = list(journal.file.read())
+            if journal.file.size > (records[-1].end if records else 0):
+                damage = f"the end of {journal.file.path} is damaged, so the job's last changes stay"
+                self.missing.append(f"{damage}; any files that they replaced are in {journal.kept}")
+        if journal.is_incomplete:
+            self.missing.append(
+                "changes of Python calls on this device, and of runs in place, are not recorded, and stay"
+            )
+        self.missing += [f"{file} was written in place, and stays as it is" for file in journal.list_unrecorded()]
+        return records
+
+    def reverse(self, journal: FolderJournal, offset: int) -> None:
+        with journal.locked():
+            if (record := next(journal.file.read(offset), None)) is None:  # read again, as another undo may be running
+                self.missing.append(f"the journal {journal.path} was deleted meanwhile")
+            elif record.phase is Phase.REVERSED:
+                if (rest := _select_leftovers(record.transaction)).taken:
+                    self._count(journal, rest, {} if self._dry_run else journal.restore_leftovers(rest))
+            elif expired := _find_expired(record.transaction):  # its outputs may be all that is left
+                self.missing.append(f"{display_path(expired)} is no longer kept, so the changes of that run stay")
+            else:
+                self._count(journal, record.transaction, {} if self._dry_run else journal.undo(record))
+
+    def _count(self, journal: FolderJournal, transaction: Transaction, left: dict[bytes, str]) -> None:
+        def complete(paths: set[bytes]) -> set[bytes]:
+            return {os.path.join(journal.header.folder, path) for path in paths}
+
+        self.missing += left.values()
+        staged, targets = set(transaction.list_staged()), {step.path for step in transaction.placed}
+        targets.update(path for path, _ in transaction.made_folders)
+        existed = {step.path for step in transaction.taken} | {step.path for step in transaction.appended}
+        existed.update(step.spare for step in transaction.renamed)
+        existed.update(step.path for step in transaction.attributes if step.path not in targets)
+        new = {step.path for step in transaction.placed if step.spare in staged} - existed
+        self.restored -= complete(new)
+        self.restored |= complete(existed - left.keys())
+        self.removed |= complete(new - left.keys())
+
+
+def _find_expired(transaction: Transaction) -> bytes:
+    return next((step.path for step in transaction.taken if not (step.is_moved or os.path.lexists(step.spare))), b"")
+
+
+def _select_leftovers(transaction: Transaction) -> Transaction:
+    """Return the steps for the files that an earlier undo had to keep, because others had their names."""
+    taken = [step for step in transaction.taken if not step.is_moved and os.path.lexists(step.spare)]
+    paths, staged = {step.path for step in taken}, set(transaction.list_staged())
+    placed = [step for step in transaction.placed if step.path in paths and step.spare in staged]
+    return Transaction(transaction.at_ns, taken=taken, placed=placed)

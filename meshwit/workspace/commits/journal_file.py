@@ -1,0 +1,91 @@
+"""Reads and writes the records of a journal.
+
+A record is a phase byte, a length, a checksum and the `Transaction`. The phase is overwritten in place, which works on
+a full disk.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import os
+import struct
+import zlib
+from collections.abc import Container, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from meshwit.workspace.commits.transactions import Transaction
+from meshwit.workspace.paths import status_of
+
+_HEAD: Final = struct.Struct("<BII")
+
+
+class Phase(enum.IntEnum):
+    """How far a transaction may have come. Reversal passes through the same phases backwards."""
+
+    TAKING = 0
+    PLACING = 1
+    DONE = 2
+    REVERSED = 3
+
+
+UNFINISHED_PHASES: Final = Phase.TAKING, Phase.PLACING
+
+
+class JournalRecord(NamedTuple):
+    """A transaction, which is stored in the bytes from `offset` to `end`."""
+
+    offset: int
+    end: int
+    phase: Phase
+    transaction: Transaction
+
+
+class JournalFile:
+    """The file with the records. Change it only while its folder is locked. Methods raise OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    @property
+    def size(self) -> int:
+        """The offset that the next record gets."""
+        return status.st_size if (status := status_of(self.path)) else 0
+
+    def read(self, offset: int = 0, phases: Container[int] = tuple(Phase)) -> Iterator[JournalRecord]:
+        """Yield the records in these phases, from an offset up to the first that is incomplete or damaged."""
+        with contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
+            size = file.seek(0, os.SEEK_END)
+            file.seek(offset)
+            while len(head := file.read(_HEAD.size)) == _HEAD.size:
+                phase, length, checksum = _HEAD.unpack(head)
+                end = offset + _HEAD.size + length
+                if not length or end > size or phase > Phase.REVERSED:
+                    return
+                if zlib.crc32(body := file.read(length)) != checksum:
+                    return
+                if phase in phases:
+                    yield JournalRecord(offset, end, Phase(phase), msgspec.msgpack.decode(body, type=Transaction))
+                offset = end
+
+    def append(self, transaction: Transaction, phase: Phase) -> int:
+        """Add a record, and return its offset."""
+        body = msgspec.msgpack.encode(transaction)
+        with self.path.open("ab") as file:
+            offset = file.tell()
+            file.write(_HEAD.pack(phase, len(body), zlib.crc32(body)) + body)
+        return offset
+
+    def set_phase(self, offset: int, phase: Phase) -> None:
+        """Change the phase of a record."""
+        with self.path.open("r+b", 0) as file:
+            file.seek(offset)
+            file.write(bytes([phase]))
+
+    def truncate(self, offset: int) -> None:
+        """Remove an incomplete record, which would hide those that follow it."""
+        if self.size > offset:
+            os.truncate(self.path, offset)
