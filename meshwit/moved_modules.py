@@ -35,6 +35,19 @@ MOVED = {
     "meshwit.plugins.mapped_arrays": "meshwit.pycall.pickling.mapped_arrays",
 }
 """The current name for each released one."""
+RETIRED = {
+    "meshwit.bench.resources": "meshwit.requirements.resources",
+    "meshwit.client.import_names": "meshwit.pycall.routing",
+    "meshwit.lang.hints.declared": "meshwit.lang.hints.controller_hints",
+    "meshwit.lang.program": "meshwit.plugins.legacy_script_pickles",
+    "meshwit.lang.text": "meshwit.lang.value_text",
+    "meshwit.parameters": "meshwit.lang.parameter_binding",
+    "meshwit.peer.control.client": "meshwit.client.connection.control_client",
+    "meshwit.peer.control.job_client": "meshwit.client.connection.job_client",
+    "meshwit.text_encoding": "meshwit.files.text_encodings",
+}
+"""Names in saved pickles that a later release could not import. They are accepted, and never written."""
+_ACCEPTED = MOVED | RETIRED
 
 
 def released_name(module: str) -> str:
@@ -56,13 +69,13 @@ class ReleasedNameFinder:
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         """Claim the released names."""
-        return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]
+        return ModuleSpec(name, self) if name in _ACCEPTED else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Import the current module before a placeholder becomes visible to other threads."""
-        importlib.import_module(MOVED[spec.name])
+        importlib.import_module(_ACCEPTED[spec.name])
 
     def exec_module(self, module: ModuleType) -> None:
         """Replace the placeholder. A thread that already holds it finds the same names there."""
-        current = sys.modules[module.__name__] = sys.modules[MOVED[module.__name__]]
+        current = sys.modules[module.__name__] = sys.modules[_ACCEPTED[module.__name__]]
         vars(module).update(vars(current) | vars(module))

@@ -20,6 +20,7 @@ import msgspec
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Activity, Offer
+from meshwit.lang.script_pickles import reduce_script
 from meshwit.lang.syntax.tree import Span
 
 NO_IDS: frozenset[int] = frozenset()
@@ -320,6 +321,9 @@ class CompiledScript(msgspec.Struct, frozen=True, dict=True):
     file_tasks: bool = True
     """False to issue each file access of a Grid item as its own call and to record tables by row, as releases up to
     f2d1104 do. It changes the job's records, so it is fixed when the job is submitted."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return reduce_script(self.text, self.filename, self.offer.controllers)
 
     def with_file_tasks(self, enabled: bool) -> CompiledScript:
         """The script with that value of `file_tasks`."""

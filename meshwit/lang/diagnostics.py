@@ -58,6 +58,9 @@ class ScriptError(Exception):
         more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
         super().__init__(f"{filename}:{line}: {first.code}: {first.message}{more}")
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.diagnostics, self.text, self.filename), vars(self)
+
 
 CODES: dict[str, str] = {
     # syntax

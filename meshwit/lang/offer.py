@@ -182,6 +182,9 @@ class Operator(msgspec.Struct, frozen=True):
 class Offer:
     """Types, activities and operators by name. A plugin registry builds it once; it never changes."""
 
+    controllers: dict[str, object] | None = None
+    """The controllers that a pickled script takes along, by reference. It is None if they are the installed ones."""
+
     def __init__(
         self,
         types: Iterable[ScriptType],

@@ -94,6 +94,8 @@ class Registry:
         self.offer = Offer(
             types, activities, operators, functions, aliases, (each.script_hints for each in self.controllers.values())
         )
+        if packages is None:  # discovery names the packages, so the caller has chosen these controllers
+            self.offer.controllers = dict(self.controllers)
 
     def _inline_function(self, name: str, code: Implementation) -> Callable[..., Any]:
         """The function of an inline or light activity, with its context bound and a third party's result checked.
