@@ -113,7 +113,7 @@ class EnvironmentStore:
         (folder / MANIFEST).write_bytes(msgspec.json.encode(StoredEnvironment(recipe, size)))
 
     def _shortfall(self, size: int) -> int:
-        return max(0, size + RESERVE_BYTES - shutil.disk_usage(self.folder).free)
+        return max(0, size + RESERVE_BYTES - SYSTEM.free_bytes(self.folder))
 
 
 def remove_environment(folder: Path) -> None:

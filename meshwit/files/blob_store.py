@@ -31,6 +31,7 @@ from typing import BinaryIO, Final
 from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.files.atomic_write import open_atomically, write_private
+from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import IN_USE, RECENT_S, CacheEntry, scan_files
 from meshwit.files.media_types import DEFAULT_MEDIA_TYPE
 from meshwit.system import SYSTEM
@@ -340,6 +341,7 @@ class BlobStore:
                     file.write(chunk)
             replace_with_same_content(name, place)
         except BaseException as reason:
+            record_write_error(reason, self.folder)
             if name:
                 with contextlib.suppress(OSError):
                     os.unlink(name)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import shutil
 import time
 from collections.abc import Iterable
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from meshwit.files import cache_quota
 from meshwit.files.atomic_write import open_atomically
 from meshwit.model.sizes import exact_size, parse_size
 from meshwit.system import SYSTEM
@@ -56,12 +56,15 @@ def write_budget(size: int) -> None:
     SYSTEM.cache_folder().mkdir(parents=True, exist_ok=True)
     with open_atomically(SYSTEM.cache_folder() / _BUDGET_FILE) as file:
         file.write(f"{exact_size(size)}\n".encode())
+    cache_quota.forget_refusal()
 
 
 def fit_to_disk(limit: int, used: int, folder: Path) -> int:
-    """Reduce the limit for a folder that holds `used` bytes to what its disk can spare."""
+    """Reduce the limit for a folder that holds `used` bytes to what its disk and the user's quota can spare."""
+    if folder.is_relative_to(SYSTEM.cache_folder()):
+        limit = int(min(limit, max(BYTES_MIN, cache_quota.estimate_room() * FREE_SHARE_MAX)))
     try:
-        return min(limit, int((used + shutil.disk_usage(folder).free) * FREE_SHARE_MAX))
+        return min(limit, int((used + SYSTEM.free_bytes(folder)) * FREE_SHARE_MAX))
     except OSError:
         return limit
 
@@ -90,8 +93,10 @@ def is_pruning_due(*, has_grown: bool = False) -> bool:
     if not (SYSTEM.cache_folder() / _USAGE_FILE).exists():
         record_usage(read_budget(), {})
     usage, budget = _read_usage(), read_budget()
+    if (refusal := cache_quota.read_refusal()) and refusal.at > usage.at:
+        return True
     try:
-        change = abs(shutil.disk_usage(SYSTEM.cache_folder()).free - usage.free_bytes)
+        change = abs(SYSTEM.free_bytes(SYSTEM.cache_folder()) - usage.free_bytes)
     except OSError:
         return False
     every_s = PRUNE_GROWING_EVERY_S if has_grown else PRUNE_EVERY_S
@@ -102,7 +107,7 @@ def record_usage(budget: int, sizes: dict[str, int]) -> None:
     """Save the size of each store after a pruning to this budget."""
     folder = SYSTEM.cache_folder()
     with contextlib.suppress(OSError), open_atomically(folder / _USAGE_FILE) as file:
-        file.write(msgspec.json.encode(_Usage(time.time(), budget, shutil.disk_usage(folder).free, sizes)))
+        file.write(msgspec.json.encode(_Usage(time.time(), budget, SYSTEM.free_bytes(folder), sizes)))
 
 
 def _read_usage() -> _Usage:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.system import linux
+from meshwit.system import linux, posix
 from meshwit.system.interface import Power, Restriction, charge_of
 
 assert sys.platform == "linux" or not TYPE_CHECKING
@@ -83,6 +83,10 @@ class Android(linux.Linux):
                 )
             )
         return found
+
+    def free_bytes(self, folder: Path) -> int:
+        """Android kills an app for a system call that its filter does not allow, so no quota is read."""
+        return posix.Posix.free_bytes(self, folder)
 
     def process_started_at(self, pid: int | None = None) -> float:
         """psutil reads the boot time from `/proc/stat`; the clocks give it too."""

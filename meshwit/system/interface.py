@@ -290,6 +290,10 @@ class OperatingSystem(ABC):
         """Whether the files of a folder are known to take memory instead of disk space."""
         return False
 
+    def free_bytes(self, folder: Path) -> int:
+        """Return how much this user can still write to a folder, as far as the system tells. Raises OSError."""
+        return int(lazy_module("shutil").disk_usage(folder).free)
+
     def is_on_network(self, folder: Path) -> bool:
         """Whether a folder is known to be on a disk that other machines may mount too."""
         return False

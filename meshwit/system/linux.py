@@ -27,6 +27,7 @@ else:
     ctypes, fcntl, mmap, socket = map(lazy_module, ("ctypes", "fcntl", "mmap", "socket"))
 
 _desktop = lazy_module("meshwit.system.linux_desktop")
+_disk_limits = lazy_module("meshwit.system.linux_disk_limits")
 
 _LAST_ACK_MS: Final = slice(56, 60)
 """Within `struct tcp_info`."""
@@ -135,6 +136,10 @@ class Linux(posix.Posix):
 
     def is_in_memory(self, folder: Path) -> bool:
         return _file_system(folder) in ("tmpfs", "ramfs")
+
+    def free_bytes(self, folder: Path) -> int:
+        hidden = _disk_limits.list_free_bytes(folder, _read(Path("/proc/self/mountinfo")))
+        return int(min([super().free_bytes(folder), *hidden]))
 
     def is_on_network(self, folder: Path) -> bool:
         return _file_system(folder).removeprefix("fuse.") in _NETWORK_FILE_SYSTEMS

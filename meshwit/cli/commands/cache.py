@@ -57,7 +57,9 @@ def show(as_json: AsJson = False, home: Home = None) -> None:
         return
     rows = [(store.name, size_text(store.bytes), size_text(store.protected_bytes), store.content) for store in stores]
     table = format_table(("store", "size", "protected", "content"), rows, right=("size", "protected"))
-    reduction = f", reduced to {size_text(effective)} by the free disk space" if effective < budget else ""
+    reduction = (
+        f", reduced to {size_text(effective)} by the free disk space or your quota" if effective < budget else ""
+    )
     removable = sum(store.removable_bytes for store in stores)
     fields = [
         ("total", f"{size_text(used)} of {size_text(budget)}{reduction}"),

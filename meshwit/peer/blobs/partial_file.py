@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from meshwit.files.blob_store import BlobStore, file_hash
+from meshwit.files.cache_quota import record_write_error
 from meshwit.peer.blobs.effects import KeepOutcome
 from meshwit.peer.blobs.manifest import Manifest, chunk_count, content_hash
 from meshwit.peer.blobs.messages import CHUNK_BYTES, HASH_BYTES
@@ -68,7 +69,8 @@ class PartialFile:
                 file.write(data)
             with self._known.open("ab") as file:
                 file.write(_NUMBER.pack(index))
-        except OSError:
+        except OSError as error:
+            record_write_error(error, self._store.folder)
             return KeepOutcome.FAILED
         return KeepOutcome.KEPT
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.files.cache_budget import find_share, fit_to_disk
+from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import RECENT_S, CacheEntry, evict, scan_files, sum_sizes
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.queries import BLOCK_BYTES
@@ -78,6 +79,15 @@ class BlockCache:
 
     def store(self, version: str, first: int, data: bytes) -> None:
         """Store consecutive blocks. Raises OSError."""
+        try:
+            self._write(version, first, data)
+        except OSError as error:
+            if not record_write_error(error, self.folder):
+                raise
+            self._room = 0  # the budget is lower now, so eviction makes room
+            self._write(version, first, data)
+
+    def _write(self, version: str, first: int, data: bytes) -> None:
         with self._lock:
             self._room -= len(data)
             if self._room < 0:

@@ -23,13 +23,14 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
+from meshwit.peer.cache.block_folder import open_block_folder
 from meshwit.peer.jobs.caller_access.served_views import ServedViews
 from meshwit.peer.leader.worker_reports import Fetch
 from meshwit.peer.protocol.folders import ViewRequest, ViewResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import ViewAccess
-from meshwit.workspace.file_view.block_cache import BlockCache, default_folder, name_version
+from meshwit.workspace.file_view.block_cache import BlockCache, name_version
 from meshwit.workspace.file_view.queries import (
     CommitChanges,
     FileBlocks,
@@ -81,7 +82,8 @@ class ViewService:
         fetch: Fetch,
     ) -> None:
         self._say, self._worker, self._served, self._fetch = say, worker, served, fetch
-        self._cache = BlockCache(default_folder())
+        self._cleanup = contextlib.ExitStack()
+        self._cache = BlockCache(self._cleanup.enter_context(open_block_folder()))
         self._tasks: set[asyncio.Task[Any]] = set()
         self._listener: socket.socket | None = None
         self._steps: dict[bytes, _Step] = {}
@@ -95,6 +97,7 @@ class ViewService:
         """Stop serving."""
         for task in self._tasks:
             task.cancel()
+        self._cleanup.close()
 
     def access_for(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess:
         """For the processes of a hosted step. Raises OSError."""
