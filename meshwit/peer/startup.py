@@ -160,20 +160,22 @@ async def running_parts(
         datagrams = Datagrams(sealer, keeper.is_expelled)
         stack.callback(datagrams.close)
         cut_off = runtime_file.read(profile.folder) is not None
-        place = _known_place(membership, options, prompt) if membership is not None else None
-        if place is not None:  # nobody should wait for a device whose admission is pending
+
+        @stack.callback
+        def start_ends() -> None:
+            if not api.starts_again:
+                runtime_file.remove(profile.folder, runtime_file.starting_record())
+
+        if membership is not None:
+            place = _known_place(membership, options, prompt)
             runtime_file.write(profile.folder, runtime_file.starting_record())
-
-            @stack.callback
-            def start_ends() -> None:
-                if not api.starts_again:
-                    runtime_file.remove(profile.folder, runtime_file.starting_record())
-
-        if place is None:
+        else:
             _check_port(options.port)  # before a mesh is founded or joined in vain
             search = MeshSearch(home, profile, options, prompt, links, name or host_name())
             place = await search.enter()
             keeper.adopt(msgspec.structs.replace(place.membership, open=options.open))
+            # Commands wait from here on. Before, they would have waited for an admission that may take days.
+            runtime_file.write(profile.folder, runtime_file.starting_record())
             prompt.say(place.message)
             await search.confirm_ownership(place)
         called = member_name(name, place.membership.name, saved.freed_name)

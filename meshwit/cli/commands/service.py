@@ -8,7 +8,7 @@ import os
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import click
 
@@ -21,6 +21,7 @@ from meshwit.client.device.login_service import (
     remove_service,
     service_status,
 )
+from meshwit.client.device.service_handover import find_previous_peer, hand_over
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.system import SYSTEM
 from meshwit.system.login_services import ServicePlan
@@ -39,10 +40,13 @@ def service() -> None:
 
 @app.command("install")
 def install(options: Options = None, dry_run: DryRun = False, as_json: AsJson = False) -> None:
-    """Install the service for this user and start it. To change its options, run it again."""
+    """Install the service for this user and start it in place of a running peer. Run it again to change options."""
     with report_errors(as_json):
         made = plan_service(check_options(options or []))
+        previous = None if dry_run else find_previous_peer(_parse(options or [])["home"])
         done = install_service(made, dry_run=dry_run)
+        if previous is not None:
+            hand_over(previous, lambda: service_status(made).running)
         _report("installed", made, done, dry_run=dry_run, as_json=as_json)
 
 
@@ -87,8 +91,7 @@ def print_file(options: Options = None, as_json: AsJson = False) -> None:
 
 def check_options(options: Sequence[str]) -> list[str]:
     """The options, with the home folder of this process. Raises CommandError, or the error of `meshwit up`."""
-    up = importlib.import_module("meshwit.cli.commands.up").app.build()
-    given = up.make_context("meshwit up", list(options)).params
+    given = _parse(options)
     for name, why in {
         "invite": "a token expires: join with it once, then the service needs none",
         "background": "a service already runs in the background",
@@ -102,6 +105,11 @@ def check_options(options: Sequence[str]) -> list[str]:
     if home and given["home"] is None:
         remaining += ["--home", str(Path(home).expanduser().absolute())]
     return remaining
+
+
+def _parse(options: Sequence[str]) -> dict[str, Any]:
+    up = importlib.import_module("meshwit.cli.commands.up").app.build()
+    return dict(up.make_context("meshwit up", list(options)).params)
 
 
 def _report(state: str, made: ServicePlan, done: Sequence[Sequence[str]], *, dry_run: bool, as_json: bool) -> None:

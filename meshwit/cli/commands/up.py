@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 import shlex
 import sys
 from collections.abc import Callable
@@ -41,7 +42,7 @@ from meshwit.client.device.up_options import (
 )
 from meshwit.client.errors import CommandError
 from meshwit.model.sizes import parse_size
-from meshwit.peer.control.peer_options import JoinPrompt, MakePeer, UpOptions
+from meshwit.peer.control.peer_options import SERVICE_VARIABLE, JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
 from meshwit.system.home import explain_new_identity
 from meshwit.system.sandbox.policy import SandboxLimits
@@ -207,7 +208,8 @@ def up(
             return
         if notice := explain_new_identity(home_folder(home)):
             console.say(notice)
-        with prepare_start(options, unattended=log) as end_turn:
+        is_service = bool(os.environ.pop(SERVICE_VARIABLE, ""))  # tasks must not inherit it
+        with prepare_start(options, unattended=log, is_service=is_service) as end_turn:
             if log:
                 _run_with_log(options, end_turn, child=False, asks=asks)
                 return

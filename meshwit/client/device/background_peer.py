@@ -194,9 +194,19 @@ class ChildMessage(msgspec.Struct, frozen=True):
     log: str = ""
 
 
+def _find_started(started: BackgroundPeer, home: Path | None) -> RunningPeer | None:
+    """On a slow device, a peer that has just started can be too busy to answer the first request in time."""
+    until = time.monotonic() + STALLED_AFTER_S
+    while True:
+        running, silent = find_all(home)
+        found = next((one for one in running if one.client.folder == started.folder), None)
+        if found or not (silent and started.folder) or time.monotonic() > until:
+            return found
+
+
 def await_neighbours(started: BackgroundPeer, home: Path | None) -> RunningPeer | None:
     """Return the peer after it has met others, or after `MEET_WITHIN_S`; None if it still awaits approval."""
-    found = next((one for one in find_all(home)[0] if one.client.folder == started.folder), None)
+    found = _find_started(started, home)
     if found is None:
         return None
     until = time.monotonic() + MEET_WITHIN_S

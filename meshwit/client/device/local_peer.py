@@ -15,7 +15,7 @@ from meshwit.client.connection.waiting_peers import end_waiting, list_waiting
 from meshwit.client.device.peer_names import pick, sanitize_name
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.model.display_text import count_text
-from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.control.runtime_file import home_folder, is_starting, profile_folders
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 
@@ -49,6 +49,9 @@ def connect_to_peer(home: Path | None = None, on: str = "", or_else: str = "") -
     if list_waiting(home_folder(home)):
         hint = "on a member: meshwit approve; or here, to type a code instead: meshwit up"
         raise CommandError("the peer of this device is still waiting to join a mesh", hint, ExitCode.FAILED)
+    if any(map(is_starting, profile_folders(home_folder(home)))):
+        hint = "if `meshwit up` has asked a question, answer it; then try again"
+        raise CommandError("the peer of this device is still starting", hint, ExitCode.FAILED)
     raise CommandError("no peer is running on this device", "start one: meshwit up", ExitCode.FAILED)
 
 

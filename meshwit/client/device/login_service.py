@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.peer.control.peer_options import SERVICE_VARIABLE
 from meshwit.system import SYSTEM
 from meshwit.system.file_replacement import remove_file
 from meshwit.system.login_services import Account, ServicePlan, System, peer_variables, plan
@@ -63,7 +64,7 @@ def plan_service(options: Sequence[str]) -> ServicePlan:
     system = _SYSTEMS.get(SYSTEM.name)
     if system is None:
         raise CommandError(f"there is no service for {SYSTEM.title}", "start it yourself: meshwit up --log")
-    account = _account()._replace(variables=peer_variables(os.environ))
+    account = _account()._replace(variables=(*peer_variables(os.environ), (SERVICE_VARIABLE, "1")))
     return plan(system, [sys.executable, "-m", "meshwit", "up", *options], account)
 
 

@@ -18,6 +18,7 @@ from meshwit.client.connection.control_client import RunningPeer, find_all
 from meshwit.client.connection.waiting_peers import end_waiting
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.device.peer_thread import TURN_FILE
+from meshwit.client.device.service_handover import wait_for_profile
 from meshwit.client.errors import CommandError
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.peer_options import UpOptions
@@ -29,14 +30,20 @@ LOOK_EVERY_S: Final = 0.1
 
 
 @contextlib.contextmanager
-def prepare_start(options: UpOptions, *, unattended: bool = False) -> Iterator[Callable[[], None]]:
+def prepare_start(
+    options: UpOptions, *, unattended: bool = False, is_service: bool = False
+) -> Iterator[Callable[[], None]]:
     """Hold the startup lock, and report what the new peer replaces. Yields as `hold_startup_lock`.
 
-    An `unattended` start, such as that of a service, ignores other peers. Raises CommandError.
+    An `unattended` start ignores other peers, and the service waits until they have stopped. Raises CommandError.
     """
-    with hold_startup_lock(options.home, lambda: _is_another(options, find_all(options.home)[0])) as release:
+    if is_service:
+        lock = wait_for_profile(options.home)
+    else:
+        lock = hold_startup_lock(options.home, lambda: _is_another(options, find_all(options.home)[0]))
+    with lock as release:
         _report_replaced_properties(options)
-        if not unattended:
+        if not (unattended or is_service):
             _warn_of_others(options)
         yield release
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 import msgspec
 
@@ -125,5 +125,8 @@ class RunnablePeer(PeerApi, Protocol):
             ready: called once, when the peer is a member and its control API answers.
         """
 
+
+SERVICE_VARIABLE: Final = "MESHWIT_AS_SERVICE"
+"""Marks the `meshwit up` of the login service. An option would break the service after a return to an older release."""
 
 MakePeer = Callable[[UpOptions, JoinPrompt], RunnablePeer]

@@ -23,13 +23,21 @@ from meshwit.system.home import MEMBERSHIP_FILE, default_folder, machine_folder
 
 if TYPE_CHECKING:
     import logging
+
+    import psutil
+
+    from meshwit.system import start_watch
 else:
     logging = lazy_module("logging")
+    psutil = lazy_module("psutil")
+    start_watch = lazy_module("meshwit.system.start_watch")
 
 FILE_NAME: Final = "control.json"
 FILE_BYTES_MAX: Final = 4096
 STARTS_WITHIN_S: Final = 30.0
-"""Limit for a busy device; usually it takes some seconds."""
+"""A start usually takes some seconds. Commands wait longer than this only for one that keeps using the processor."""
+TIME_RESOLUTION_S: Final = 2.0
+"""The coarsest file systems round the time of a file by this much."""
 REPORT_AFTER_S: Final = 1.0
 
 
@@ -96,7 +104,7 @@ def list_running(home: Path | None = None, *, patient: bool = True) -> Iterator[
     """The profile folders with a running peer, and their files. `patient` waits for a starting peer."""
     for folder in profile_folders(home_folder(home)):
         if patient:
-            _wait_for_start(folder)
+            wait_for_start(folder)
         found = read(folder)
         if found is not None and SYSTEM.process_exists(found.pid):
             yield folder, found
@@ -104,21 +112,44 @@ def list_running(home: Path | None = None, *, patient: bool = True) -> Iterator[
 
 def read_after_restart(folder: Path, before: RuntimeFile) -> RuntimeFile | None:
     """The file's new content if the peer restarted in its process; waits if it is starting."""
-    _wait_for_start(folder)
+    wait_for_start(folder)
     found = read(folder)
     return found if found is not None and found != before and found.pid == before.pid else None
 
 
-def _wait_for_start(folder: Path) -> None:
-    began, has_reported = time.monotonic(), False
-    while (found := _read(folder)) is not None and not found.port and found.pid != os.getpid():
-        waited = time.monotonic() - began
-        if waited > STARTS_WITHIN_S or not SYSTEM.process_exists(found.pid):
+def wait_for_start(folder: Path) -> None:
+    """Wait while another process starts the peer of this profile, unless that process stalls."""
+    if not _is_still_starting(folder, REPORT_AFTER_S) or (found := _read(folder)) is None:
+        return
+    logging.getLogger(__name__).warning("waiting for the peer of this device to start")
+    watch = start_watch.StartWatch(found.pid)
+    watch.has_progressed()  # only what it does from now on counts
+    while _is_still_starting(folder, STARTS_WITHIN_S):
+        if not (is_starting(folder) and watch.has_progressed()):
             return
-        if waited > REPORT_AFTER_S and not has_reported:
-            has_reported = True
-            logging.getLogger(__name__).warning("waiting for the peer of this device to start")
+
+
+def is_starting(folder: Path) -> bool:
+    """Whether the peer of this profile is starting. After a power cut, another process may have the recorded id."""
+    found = _read(folder)
+    if found is None or found.port:
+        return False
+    try:
+        return SYSTEM.process_started_at(found.pid) <= (folder / FILE_NAME).stat().st_mtime + TIME_RESOLUTION_S
+    except (OSError, psutil.Error):
+        return False
+
+
+def _is_still_starting(folder: Path, after_s: float) -> bool:
+    """Wait up to `after_s` for the end of a start, and return whether it continues."""
+    until = time.monotonic() + after_s
+    while (found := _read(folder)) is not None and not found.port:
+        if found.pid == os.getpid() or not SYSTEM.process_exists(found.pid):
+            break
+        if time.monotonic() > until:
+            return True
         time.sleep(0.05)
+    return False
 
 
 def profile_folders(home: Path) -> list[Path]:

@@ -58,6 +58,8 @@ from meshwit.system.home import account_name
 
 BROWSE_S: Final = 1.5
 """Time for which a new device looks for a mesh before it founds one."""
+BROWSE_MINE_S: Final = 30.0
+"""Extra time with `--mine`, which says that there is another device. Its peer may still be starting."""
 BROWSE_OPEN_S: Final = 0.7
 """Random extra time with `--open`, so that devices that start together do not all found a mesh."""
 INVITE_TRIES_S: Final = 60.0
@@ -177,9 +179,7 @@ class MeshSearch:
             if not is_explained and time.monotonic() - started >= ASK_AGAIN_S:
                 is_explained, exchange = True, self._explain_silence(token)
             if exchange is None:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(ASK_AGAIN_S):
-                        await self._member_added.wait()
+                await self._wait_for_member(ASK_AGAIN_S)
             elif joined := self._check_admission(
                 await self._join_through([exchange.join_at], token=token, open_join=self._punch)
             ):
@@ -248,10 +248,10 @@ class MeshSearch:
         try:
             await discovery.start()
             if not self._members and not discovery.deaf:
-                patience = BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(patience):
-                        await self._member_added.wait()
+                await self._wait_for_member(BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0))
+                if options.mine and not (self._members or options.peers):
+                    self._prompt.say(f"no mesh found yet: looking for your other device for {BROWSE_MINE_S:g} s more")
+                    await self._wait_for_member(BROWSE_MINE_S)
             if not self._members:
                 if options.peers:
                     asked = ", ".join(format_address(each) for each in options.peers)
@@ -448,6 +448,11 @@ class MeshSearch:
                         self._create_owner(place.membership, name)
 
     # --- members to ask ----------------------------------------------------------------------------------------
+
+    async def _wait_for_member(self, timeout_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._member_added.wait()
 
     def _on_sighting(self, sighting: Sighting) -> None:
         self._add(sighting.addresses)
