@@ -3,6 +3,9 @@
 Builds that system's Python, or reuses the one in `MESHWIT_TEST_SYSTEMS`. Then runs `scenarios.py` with it as a peer,
 and a part of the test suite with it as the interpreter. Arguments after `--` select other tests for that interpreter,
 and skip the scenarios.
+
+`booted` builds a whole Debian machine instead, and runs `booted/scenarios.py`. Arguments after `--` go to pytest, as
+in `-k power`.
 """
 
 from __future__ import annotations
@@ -60,6 +63,14 @@ def run_suite(system: str, arguments: list[str]) -> int:
             guest.cut_power()
 
 
+def run_booted(arguments: list[str], *, full: bool) -> int:
+    """Build the disk of the booted machine, and run its scenarios. Returns the exit code."""
+    if code := subprocess.call([HERE / "booted" / "build.sh", build_folder("booted")]):
+        return code
+    command = [sys.executable, "-m", "pytest", "-v", HERE / "booted" / "scenarios.py", "-m", "", *arguments]
+    return subprocess.call(command, env=os.environ | {"MESHWIT_TEST_FULL_FILM": "1" if full else ""}, cwd=ROOT)
+
+
 def repeat_if_wine_ends(run: Callable[[], int]) -> int:
     """Run tests, and once more if Wine's server ended during them. Returns the exit code."""
     if (code := run()) != WINE_ENDED:
@@ -71,12 +82,14 @@ def repeat_if_wine_ends(run: Callable[[], int]) -> int:
 def main() -> int:
     """Run what the arguments ask for. Returns the first exit code that is not 0."""
     parser = argparse.ArgumentParser("python -m tests.systems", description=__doc__)
-    parser.add_argument("system", choices=GUESTS)
+    parser.add_argument("system", choices=[*GUESTS, "booted"])
     parser.add_argument("--full", action="store_true", help="install all extras, render, and run the whole suite")
     split = sys.argv.index("--") if "--" in sys.argv else len(sys.argv)
     options, selected = parser.parse_args(sys.argv[1:split]), sys.argv[split + 1 :]
     if reason := missing():
         parser.error(reason)
+    if options.system == "booted":
+        return run_booted(selected, full=options.full)
     if options.system != "android" and (code := build(options.system, full=options.full)):
         return code
     if selected:
