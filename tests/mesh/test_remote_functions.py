@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.accounts import NO_RECALL, with_copies, with_view_and_copies
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
@@ -34,7 +35,7 @@ def show(function, count):
 
 
 @pytest.fixture(scope="module")
-def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
+def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
     """Three devices: the first two are one person's, the third is nobody's."""
     require_netlab()
     with devices(3, tmp_path_factory.mktemp("own")) as (_, made):
@@ -44,6 +45,13 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
         made[1].run_ok("mine", "d0")
         wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)
         yield made
+
+
+@pytest.fixture
+def three(mesh: list[Device], overrides: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> list[Device]:
+    """Most of these tests assert which devices took part, so the caller must not take its calls back."""
+    monkeypatch.setattr(mesh[0], "variables", mesh[0].variables | NO_RECALL | overrides)
+    return mesh
 
 
 @pytest.fixture
@@ -75,6 +83,7 @@ def results(device: Device, folder: Path, text: str) -> tuple[list, str]:
     return json.loads(lines[-1]), messages  # before come the texts of tasks
 
 
+@with_view_and_copies
 def test_functions_run_on_all_owner_devices(three, program):
     found, _ = results(three[0], program, "show(lambda x: (x, beside.version(x), place()), 30)")
     assert [each[:2] for each in found] == [[x, 1] for x in range(30)]
@@ -82,6 +91,7 @@ def test_functions_run_on_all_owner_devices(three, program):
 
 
 @pytest.mark.long
+@with_view_and_copies
 def test_results_match_local_calls(three, program):
     expected, _ = printed(three[0], program, "cases.py", "plain")
     shutil.copy(PROGRAM / "beside.py", program)
@@ -90,6 +100,7 @@ def test_results_match_local_calls(three, program):
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("before", ["", "show(beside.version, 1)"], ids=["compiled file", "kept source"])
+@with_view_and_copies
 def test_devices_run_code_loaded_by_caller(three, program, before):
     text = f"""
 sys.dont_write_bytecode = False
@@ -113,6 +124,7 @@ print(json.dumps(str(error)))
     assert "meshwit mine" in message and "CallPickled" not in message, message
 
 
+@with_copies
 def test_aborted_call_leaves_no_state(three, program):
     text = """
 def draw(x):
@@ -219,7 +231,7 @@ def use(x):
 """
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -238,6 +250,7 @@ def use(x):
         PLANNED % "pyarrow.dataset.dataset(HOME, format='csv').count_rows",
     ],
 )
+@with_copies
 def test_functions_using_other_folders_run_at_caller(three, program, text):
     """On another device the same names lead to other files, or to none."""
     found, messages = results(
@@ -259,6 +272,8 @@ shutil.rmtree(os.path.expanduser("~/meshwit-test-%d" % os.getpid()), ignore_erro
     assert messages.count("d1 does not help with a function that") == 1
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_absolute_paths_match_caller(three, program):
     found, _ = results(
         three[0],
@@ -274,6 +289,7 @@ show(full, 10)
     assert found == [str(program / "note.txt")] * 10
 
 
+@with_copies
 def test_returned_temporary_files_are_at_caller(three, program):
     found, _ = results(three[0], program, "import tempfile\nshow(lambda x: (place(), tempfile.mkdtemp()), 10)")
     for _, folder in found:
@@ -281,6 +297,8 @@ def test_returned_temporary_files_are_at_caller(three, program):
     assert {where for where, _ in found} == {"d0"}
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_local_module_settings_match_caller(three, program):
     (program / "tools.py").write_text("RATE = 3\nNAMES = {'a': 1}\n\ndef price(x):\n    return x * RATE, NAMES['a']\n")
     found, _ = results(
@@ -305,6 +323,7 @@ print(json.dumps(changed))
 
 
 @pytest.mark.long
+@with_copies
 def test_file_reading_module_pins_only_its_users(three, program):
     (program / "rates.py").write_text("FACTOR = 1\nNOTE = open('../program/note.txt').read()\n")
     text = """
@@ -357,6 +376,8 @@ show(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour,
     assert all(each[1:] == ["0.14286", 9, 6] for each in found)
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_temporary_files_and_packages_are_used_everywhere(three, program):
     text = """
 import tempfile, warnings
@@ -378,6 +399,7 @@ show(use, 30)
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["SETTING", "PYTEST_CURRENT_TEST"])
+@with_view_and_copies
 def test_variables_have_current_values(three, program, name):
     """Also where the peers were started with other values, as with the second of these."""
     text = """
@@ -403,6 +425,7 @@ print(json.dumps([(type(each.exception()).__name__, each.exception().args) for e
     assert results(three[0], program, text)[0] == [["KeyError", ["d", x]] for x in range(8)]
 
 
+@with_copies
 def test_missing_package_excludes_device_with_reason(three, program):
     """The package lies where installed ones do, and only the program finds it."""
     packages = program / "site-packages"
@@ -422,6 +445,7 @@ show(double, 10)
     assert re.search("d1 does not help: .*No module named 'only_here'", messages)
 
 
+@with_copies
 def test_package_version_mismatch_excludes_device(three, program):
     """Each program finds the version that lies on its own path; the device's own path comes first elsewhere."""
     for place, version in ((program / "site-packages", "2.0"), (three[1].folder / "site-packages", "1.0")):
@@ -536,6 +560,7 @@ print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() f
     assert [re.sub(r"\n+", "\n", each).replace("at d1]", "at d0]") for each in json.loads(line)] == PRINTED
 
 
+@with_copies
 def test_shared_temporary_file_needs_no_warning(three, program):
     text = """
 import tempfile
@@ -553,6 +578,8 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     assert printed(three[0], program, "-c", START + text)[1] == ""
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_a_module_that_is_written_later_reaches_other_devices(three, program):
     text = """
 with meshwit.Executor(requires='peer == "d1"') as executor:
@@ -627,12 +654,16 @@ def test_allowed_function_keeps_value_types(tmp_path, program):
     assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32", "LinAlgError", "TaskError"]
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_main_module_state_works_remotely(three, program):
     cases = "enums", "slots", "computed_names", "pickle_in_task", "pool_in_task", "exit_and_base_exceptions"
     lines, _ = printed(three[0], program, "like_spawn.py", "meshwit", 'peer == "d1"', *cases)
     assert json.loads(lines[-1]) == dict.fromkeys(cases, "passed"), "".join(json.loads(lines[-1]).values())
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_multiprocessing_state_runs_at_home(three, program):
     text = """
 import multiprocessing
@@ -649,6 +680,7 @@ if __name__ == "__main__":
     assert "d1 does not help with a function that uses shared state" in messages
 
 
+@with_copies
 def test_a_refusal_in_a_thread_or_a_child_ends_the_call(three, program):
     text = """
 import multiprocessing, queue, threading
@@ -675,6 +707,8 @@ show(lambda _: nested(4), 6)
     assert json.loads(lines[3]) == [6] * 6 and "Traceback" not in messages
 
 
+@with_view_and_copies
+@pytest.mark.sample(1)
 def test_modules_of_a_zipapp_reach_other_devices(three, program):
     main = """
 import app.core, meshwit

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import csv
 import json
 import shutil
@@ -174,13 +175,18 @@ def test_a_gigabyte_of_output_needs_little_memory(elsewhere):
 
 @long
 @with_view_and_copies
-def test_a_full_disk_at_home_changes_nothing(elsewhere):
-    command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(elsewhere.folder))
-    try:
-        done = elsewhere("echo old | tee a b; each 'echo new > a; rm b; seq {} > c' ::: 400000", 1)
-        assert "No space left" in done.stderr and elsewhere.files() == {"a": b"old\n", "b": b"old\n"}
-    finally:
-        command("umount", "--lazy", str(elsewhere.folder))
+def test_a_full_disk_at_home_changes_nothing(tmp_path, overrides):
+    with contextlib.ExitStack() as stack:
+
+        def mount_small_disk(_):
+            """A peer sees only the mounts that were there when it started."""
+            command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(tmp_path / "work"))
+            stack.callback(command, "umount", "--lazy", str(tmp_path / "work"))
+
+        home, _ = stack.enter_context(own_devices(2, tmp_path, prepare=mount_small_disk))
+        shell = Shell(tmp_path / "work", home, "meshwit each --requires 'not home'", overrides)
+        done = shell("echo old | tee a b; each 'echo new > a; rm b; seq {} > c' ::: 400000", 1)
+        assert "No space left" in done.stderr and shell.files() == {"a": b"old\n", "b": b"old\n"}
 
 
 @long
