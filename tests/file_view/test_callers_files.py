@@ -57,6 +57,7 @@ def test_a_call_has_the_files_and_python_of_its_caller(away, desk):
 @long
 @pytest.mark.main_path
 def test_a_script_runs_the_callers_programs_on_both_devices(both, desk):
+    both.variables |= NO_RECALL
     call = 'Program.Run("sleep 0.3; mine {} > ~/from{}", i)'
     script = f"Job:Main() {{ MapCollection:rows = Grid.ForEach(i in Int.Range(1, 13)) => {call}; Return(rows); }}"
     write(both, desk, job_wit=script, mine="#!/bin/sh\necho $1 $COLOUR")

@@ -12,6 +12,7 @@ import pytest
 
 from meshwit.bench.fingerprint import cpu_model
 from meshwit.workspace.file_view.block_cache import BlockCache
+from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 from tests.netlab import command
@@ -156,11 +157,11 @@ def test_files_beyond_the_size_of_the_cache(limit):
         desk.configure(worker, disks={str(blocks): "64k"} if limit == "disk" else {})
         blocks.with_name("budget").write_text("20MB")
 
-    with desk_of(2, prepare=prepare) as desk:
+    with desk_of(2, prepare=prepare, variables=NO_RECALL) as desk:
         shell = desk.shell("work")
         done = shell("head -c 60M /dev/urandom > big; each 'sleep 0.5; cat big | cksum; : {}' ::: $(seq 8)")
         assert done.stdout == shell("cksum < big").stdout * 8
-        stored = sum(file.stat().st_size for file in (desk.devices[1].folder / "cache/meshwit/blocks").glob("*/*"))
+        stored = sum(file.stat().st_size for file in (desk.devices[1].cache / "blocks").glob("*/*"))
         assert (
             "lost access to files" in done.stderr if limit == "disk" else "on d1" in done.stderr and 0 < stored < 21e6
         )

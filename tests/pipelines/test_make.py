@@ -16,6 +16,7 @@ import pytest
 
 from meshwit.client.builds.make_job import limit_jobs
 from meshwit.client.builds.recipes import StepKind, classify_recipe
+from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
 from tests.programs.compilations import check_warnings_and_headers, summary
 from tests.programs.hosts import Shell
@@ -89,6 +90,7 @@ def test_without_a_view(tmp_path):
 @pytest.mark.long
 @pytest.mark.main_path
 def test_sub_makes_share_the_jobserver_and_both_devices(desk, shell):
+    shell.variables |= NO_RECALL
     (shell.folder / "where").write_text(f"date +%s.%N; sleep 1; date +%s.%N; {WHERE}")
     (shell.folder / "nested").write_text("make $1.1 $1.2 $1.3\n")
     rules = "all: a b\na:\n\t$(MAKE) a.1 a.2 a.3\nb:\n\t+sh nested b\n.DEFAULT:\n\tsh where >$@\n"
@@ -179,6 +181,7 @@ def test_third_party_project(shell, name):
 
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+@pytest.mark.main_path
 def test_cc_in_a_view(desk, shell):
     indented = "void g(void);\nvoid f(int a) {\n  if (a)\n    g();\n    g();\n}\n"
     check_warnings_and_headers(shell, {"indented.c": indented})

@@ -15,6 +15,7 @@ from meshwit.client.builds.remote_compilation import OBJECT, compile_request
 from meshwit.files.blob_store import BlobStore
 from meshwit.programs.execution import execute
 from meshwit.programs.run_host import RunHost
+from tests.accounts import with_copies
 from tests.programs.compilations import ELSEWHERE, check_warnings_and_headers, summary
 
 SOURCES = {
@@ -29,6 +30,7 @@ SOURCES = {
 
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+@with_copies
 def test_warnings_quote_the_source_and_precompiled_headers_are_used(elsewhere, pair):
     check_warnings_and_headers(elsewhere)
     log = summary(pair[0], elsewhere)
@@ -38,6 +40,7 @@ def test_warnings_quote_the_source_and_precompiled_headers_are_used(elsewhere, p
 @pytest.mark.long
 @pytest.mark.parametrize("compiler", ["gcc", "clang"])
 @pytest.mark.main_path
+@with_copies
 def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compiler):
     if not shutil.which(compiler):
         pytest.skip(f"needs {compiler}")
@@ -56,6 +59,7 @@ def test_objects_dependencies_and_errors_equal_local_ones(elsewhere, pair, compi
 
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("cmake"), reason="needs cmake")
+@with_copies
 def test_cmake_launcher_and_compiler_mismatch(elsewhere, pair):
     project = "project(p C)\nadd_definitions(-DN=21)\nadd_executable(a a.c)\n"
     other = '#!/bin/sh\nexec /usr/bin/gcc -DOTHER "$@"\n'

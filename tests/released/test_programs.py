@@ -48,7 +48,7 @@ def test_inputs_survive_a_move_out_of_the_copy(mixed):
 @pytest.mark.parametrize("mixed", ["worker"], indirect=True)
 def test_a_released_worker_runs_uncached(mixed):
     shell, _ = mixed
-    line = "MESHWIT_FILE_VIEW=on each --cache --requires 'not home' cat ::: in"
+    line = "each --cache --requires 'not home' cat ::: in"
     assert shell(f"mkdir c; cd c; for n in 1 2; do echo $n > in; {line}; done").stdout == "1\n2\n"
     step = 'Grid.ForEach(name in ["in"]) => Program.Run("cp {} out", name)'
     (shell.folder / "c/copy.wit").write_text(f"Job:Main() {{ MapCollection:runs = {step}; }}")
