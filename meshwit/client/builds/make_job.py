@@ -85,7 +85,7 @@ def _run_job(arguments: Sequence[str], streams: RunStreams, options: CommandOpti
         listener.listen(socket.SOMAXCONN)
         stack.callback(listener.shutdown, socket.SHUT_RDWR)
         threading.Thread(target=_accept, args=(listener, threads), name="meshwit recipes", daemon=True).start()
-        command = ["make", *limit_jobs(arguments, JOBS_PER_SLOT * build.slots)]
+        command = ["make", *_choose_jobserver(), *limit_jobs(arguments, JOBS_PER_SLOT * build.slots)]
         with subprocess.Popen(command, env=hook.add_to(os.environ), close_fds=False) as make:
             launcher.catch_signals(partial(_forward, make))
         if make.returncode > 0:
@@ -97,6 +97,13 @@ def _run_job(arguments: Sequence[str], streams: RunStreams, options: CommandOpti
     if summary and not parallel.is_set() and build.slots > 1:
         print_message(f"make ran one recipe at a time; with -j it uses all {build.slots} slots")
     return make.returncode
+
+
+def _choose_jobserver() -> list[str]:
+    """Return the options with which `_has_jobserver` works. By default, make 4.4 offers a named pipe to every line."""
+    option = "--jobserver-style=pipe"
+    tried = subprocess.run(["make", option, "--version"], stdin=subprocess.DEVNULL, capture_output=True)
+    return [] if tried.returncode else [option]
 
 
 def _accept(listener: socket.socket, threads: LauncherThreads) -> None:
