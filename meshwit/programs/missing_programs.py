@@ -14,10 +14,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from meshwit.programs.error_messages import build_pattern
 from meshwit.programs.shell_syntax import quote
 from meshwit.workspace.paths import display_path, remove_tree
 
-_NOT_FOUND: Final = re.compile(rb"(?m)^\S+: (?:line )?\d+: ([\w.+-]+): (?:command )?not found$")
+_SHELL_ERROR: Final = re.compile(rb"(?m)^\S+: ?[^:\d\n]{0,20}\d+[^:\d\n]{0,20}: (.+)$")
+"""The name of the shell or script, the number of a line in any language, and the message."""
 _NAME: Final = re.compile(rb"\w[\w.+-]*")
 _STUBS_MAX: Final = 20_000
 
@@ -38,7 +40,12 @@ def select_installed(names: Iterable[str], search_path: str | None) -> list[str]
 
 def find_reported(stderr: bytes, search_path: str | None) -> list[str]:
     """The programs of this device that a shell with other programs has reported as not found."""
-    return select_installed(dict.fromkeys(map(display_path, _NOT_FOUND.findall(stderr))), search_path)
+    if not (messages := _SHELL_ERROR.findall(stderr)):
+        return []
+    pattern = (b"%s: not found|" + build_pattern("%s: command not found", "bash")).replace(b"%s", rb"([\w.+-]+)")
+    matches = filter(None, map(re.compile(pattern).fullmatch, messages))
+    names = (display_path(name) for found in matches for name in found.groups() if name)
+    return select_installed(dict.fromkeys(names), search_path)
 
 
 class ProgramStubs:

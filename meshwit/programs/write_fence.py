@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import tempfile
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from meshwit.lazy import lazy_module, lazy_pattern
+from meshwit.programs.error_messages import build_pattern
 from meshwit.system import SYSTEM
 from meshwit.system.network_mounts import list_network_mounts
 
@@ -24,10 +26,10 @@ _landlock = lazy_module("meshwit.system.sandbox.landlock")
 T = TypeVar("T")
 _OF_THE_SYSTEM: Final = ("/tmp", "/var/tmp", "/dev", "/proc", "/sys", "/run/user", "/run/lock", "/var/cache")
 _PLACE_VARIABLE: Final = lazy_pattern(r"TMPDIR|XDG_\w+_(HOME|DIR)|\w+_CACHE(_DIR)?|MESHWIT_HOME|HF_HOME")
-_DENIED_PATH: Final = lazy_pattern(rb"(?m)^(?=.*Permission denied).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)")
-_NEEDS_PRIVILEGES: Final = lazy_pattern(
+_DENIED_PATH: Final = rb"(?m)^(?=.*%s).*?(?<![\w.])(/[^\s'\"\x80-\xff:]+)"
+_NEEDS_PRIVILEGES: Final = (
     rb"(?im)no.new.privileges|snap-confine|^mount: |"
-    rb"^(?=.*(operation not permitted|failed)).*\b(mount|unshare|namespace|setuid|uid.?map|propagation)\b"
+    rb"^(?=.*(%s|failed)).*\b(mount|unshare|namespace|setuid|uid.?map|propagation)\b"
 )
 
 
@@ -60,14 +62,16 @@ class WriteFence:
     def open_if_needed(self, job: str, stderr: bytes) -> bool:
         """After a failure: drop the fence for a job whose program needs to mount or to gain privileges, as containers
         do, since Landlock forbids both. Returns whether that was the case."""
-        if _NEEDS_PRIVILEGES.search(stderr) and not find_denied_path(stderr):
+        if re.search(_NEEDS_PRIVILEGES % build_pattern("Operation not permitted"), stderr) and not find_denied_path(
+            stderr
+        ):
             self._open_for = job
         return self._open_for == job
 
 
 def find_denied_path(stderr: bytes) -> bytes:
     """The path in an error message of a write that the fence may have stopped; empty if there is none."""
-    paths = _DENIED_PATH.findall(stderr)
+    paths = re.findall(_DENIED_PATH % build_pattern("Permission denied"), stderr) if b"/" in stderr else []
     return next((path for path in paths if b"/." not in path), b"")
 
 
