@@ -45,7 +45,10 @@ PACKAGE_IMPORTS = {
 }
 """What a package may load on import, besides `SHARED`. A listed subpackage does not count as part of its parent."""
 PEER_SHARED = "bench dht gossip lang plugins reporting.borrowed_work requirements"
-VIEW_INTERFACE = "workspace.file_view.availability workspace.file_view.call_protocol workspace.file_view.view_variables"
+VIEW_INTERFACE = (
+    "workspace.file_view.availability workspace.file_view.call_protocol workspace.file_view.credentials "
+    "workspace.file_view.view_variables"
+)
 FOLDERS = "programs workspace workspace.file_view"
 CALLER = "environments pycall.caller_context"
 PEER_IMPORTS = {

@@ -17,12 +17,14 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.local_copy import HomeCopy
 from meshwit.programs.messages import HOME_VARIABLE, Packed, RunOutcome, RunReply, RunRequest, pack, unpack
 from meshwit.programs.missing_programs import ProgramStubs
 from meshwit.programs.run_host import RunHost, check_device
 from meshwit.programs.run_variables import adapt_variables, check_variables, rebase_variables
 from meshwit.programs.running_program import RunningProgram, read_errors
+from meshwit.programs.snaps import has_snaps, select_snaps
 from meshwit.programs.write_fence import WriteFence, find_denied_path
 from meshwit.workspace.commits.journal_folders import hold_lock, lock_path
 from meshwit.workspace.commits.validation import Attempt, check_findings
@@ -31,6 +33,7 @@ from meshwit.workspace.copies.parent_folders import Lineage
 from meshwit.workspace.copies.snapshots import NotPortableError
 from meshwit.workspace.entries import ContentPacker, open_content
 from meshwit.workspace.file_view.availability import TURNED_OFF, NoViewError, is_wanted
+from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
 
 _sharing = lazy_module("meshwit.programs.run_cache.sharing")
@@ -76,8 +79,6 @@ class _Execution:
 
     def perform(self) -> RunReply:
         request = self._request
-        if missing := next((path for path in request.local_paths if not os.path.exists(path)), None):
-            raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
         if request.view is None:
             return self._perform_without_view()
         try:
@@ -94,6 +95,8 @@ class _Execution:
 
     def _perform_without_view(self) -> RunReply:
         request, why_in_place = self._request, ""
+        if missing := find_missing_path(request.local_paths, os.environ):
+            raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
         check_device(request, self._host, self._environment.get("PATH"))
         if not request.in_place:
             with _workspace.use(self._host.scratch, self._host.store) as workspace:
@@ -114,6 +117,8 @@ class _Execution:
         """Returns why the caller's device must run it in place instead."""
         request = self._request
         if self._home and request.job:
+            if snap := self._find_confined_snap(self._home):
+                return f"runs {snap}, a snap that cannot see a copy of the folder"
             try:
                 _home_copy.lay_out(workspace, self._home, request)
             except NotPortableError as reason:
@@ -127,6 +132,13 @@ class _Execution:
         workspace.move_below(lineage, self._home, is_validated=bool(request.job))
         workspace.lay_out([*workspace.read_layers(request.layers), request.files], is_partial=request.is_partial)
         return ""
+
+    def _find_confined_snap(self, folder: Path) -> str:
+        if not has_snaps():
+            return ""
+        programs = CommandNeeds(os.fsdecode(self._request.command), folder, self._environment).programs
+        snaps = select_snaps(programs, self._environment.get("PATH"))
+        return next((snap.name for snap in snaps if snap.is_confined), "")
 
     def _run_in_copy(self, workspace: Workspace) -> RunReply:
         request, stubs = self._request, _stubs_of(workspace.private)

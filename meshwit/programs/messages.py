@@ -139,6 +139,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         why_no_view: why a device that should have mounted one could not.
         why_in_place: completes "it ...", if the caller's device could not copy the folder.
         missing_locales: the caller's locales that the device replaced by a neutral one.
+        is_unguarded: it ran in a view on another device that does not notice connections to `localhost`.
     """
 
     exit_code: int = 0
@@ -162,6 +163,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     why_no_view: str = ""
     was_group_killed: bool = False
     inputs: InputTrace | None = None
+    is_unguarded: bool = False
 
     @property
     def status(self) -> int:

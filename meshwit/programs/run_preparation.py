@@ -21,6 +21,7 @@ from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.run_variables import SentVariables
+from meshwit.programs.snaps import select_snaps
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.copies.parent_folders import describe_lineage, list_project_settings
@@ -189,6 +190,8 @@ class CallerFolder:
         needs = self._find_needs(command, values, options)
         is_alone = course.place is RunPlace.IN_PLACE
         has_view = bool(self.view) and course.may_view and not (options.in_place or is_alone or needs.names_device)
+        if has_view and self.view and not self.view.is_required:
+            has_view = not select_snaps(needs.programs, self.search_path)
         is_for_views = has_view and not may_be_copied
         view, patterns, fields = FolderView([], {}), [], dict[str, Any]()
         why, number = course.cause if is_alone else "", self._number

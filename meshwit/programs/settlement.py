@@ -15,6 +15,7 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.programs.error_messages import find_refusal
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
@@ -36,6 +37,7 @@ from meshwit.workspace.entries import (
     open_content,
     read_end,
 )
+from meshwit.workspace.file_view.availability import UNGUARDED_NOTE
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
@@ -50,10 +52,6 @@ else:
 NOT_APPLIED: Final = "its changes were not applied"
 _LINE_BYTES: Final = 4096
 _STDERR_BYTES: Final = 64 * 1024
-_REFUSED_BY_VIEW: Final = re.compile(
-    rb"Operation not (permitted|supported)|Function not implemented|Inappropriate ioctl|ownership.*Invalid argument"
-)
-"""What a program gets in a view for a call that needs a privilege, another owner, or a feature of the real disk."""
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "; send that with --with",
     DiscardReason.OUTSIDE: "; use --in-place",
@@ -89,6 +87,7 @@ class Settlement:
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
         self.uncached: Counter[str] = Counter()
+        self._unguarded: set[str] = set()
         self._cache: job_cache.JobCache | None = None
 
     def look_up(self, run: PreparedRun, variables: Mapping[str, str], devices: OwnDevices | None = None) -> PreparedRun:
@@ -222,8 +221,8 @@ class Settlement:
         if not attempt.is_trusted:
             return Discard(DiscardReason.UNUSABLE, "claims a view that it was not offered")
         may_repeat = self.policy.allows_repeats and not self.policy.requires_view
-        if reply.failure and may_repeat and (found := _REFUSED_BY_VIEW.search(self._read_errors(reply))):
-            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{found[0].decode()}"')
+        if reply.failure and may_repeat and (refusal := find_refusal(self._read_errors(reply))):
+            return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"')
         if run.in_place and self.has_runs_in_place and (updated := attempt.findings.read):
             return Discard(DiscardReason.NO_VIEW, f"updated {display_path(updated[0])}, while other runs work in place")
         return None
@@ -302,6 +301,9 @@ class Settlement:
                 f"it deleted {display_path(deleted)} and left no file of a similar name; `meshwit undo` restores it"
             )
             warnings.append(ActivityWarning("file-deleted", message))
+        if reply.is_unguarded and reply.device not in self._unguarded:
+            self._unguarded.add(reply.device)
+            warnings.append(ActivityWarning("localhost-differs", f"{reply.device} {UNGUARDED_NOTE}"))
         return warnings + list_run_warnings(reply)
 
 

@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -26,11 +26,12 @@ from meshwit.programs.run_host import RunHost
 from meshwit.programs.run_variables import adopt_all_variables
 from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
-from meshwit.system.mounting.device_paths import list_device_paths, list_instruction_sets
+from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths, list_instruction_sets
 from meshwit.system.mounting.launcher_client import LauncherLink, describe_obstacle
 from meshwit.workspace.entries import Content
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.caller_files import CallerFiles
+from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt
 from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
@@ -53,6 +54,10 @@ class _Job:
     caller: CallerProfile
     shape: ViewShape
     runs: int = 0
+
+    @property
+    def is_traced(self) -> bool:
+        return not self.caller.instruction_sets <= list_instruction_sets()
 
 
 class _KeptView:
@@ -102,7 +107,7 @@ class _KeptView:
                 described = link.ask(DescribeCaller()).caller
                 assert described is not None
                 caller = described
-            paths = list_device_paths(caller.user, is_home=home is not None).including(program.request.local_paths)
+            paths = _list_paths(caller, program.request.local_paths)
             shape = ViewShape(caller.device, caller.user, caller.group, paths, find_exempt(caller.folder))
             self._job = _Job(key, caller, shape._replace(traces_inputs=program.request.traces_inputs))
         return self._job
@@ -127,10 +132,10 @@ class _KeptView:
         except OSError as reason:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
+        self._view.launcher.watch_instructions(is_needed=job.is_traced)
         if isinstance(source := self._source, RemoteFiles):
             self._view.guard_local_services(lambda query: source.link.ask(query))
             self._view.guard_shared_memory()
-        self._view.launcher.watch_instructions(is_needed=not job.caller.instruction_sets <= list_instruction_sets())
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
 
@@ -149,7 +154,7 @@ class _KeptView:
         with view.keep_leftovers(program.request.job):
             try:
                 reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
-                if fault := self._find_fault(program, reply, view):
+                if fault := self._find_fault(program, reply, view, job):
                     view.fail(fault)
                 reply = program.add_output(reply, view.private)
             except OSError as reason:
@@ -166,10 +171,15 @@ class _KeptView:
         ):
             self._discard()
         return msgspec.structs.replace(
-            reply, changes=changes, observations=observed, inputs=inputs, signal=0 if faulted.is_set() else reply.signal
+            reply,
+            changes=changes,
+            observations=observed,
+            inputs=inputs,
+            signal=0 if faulted.is_set() else reply.signal,
+            is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,
         )
 
-    def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView) -> ViewFault | None:
+    def _find_fault(self, program: RunningProgram, reply: RunReply, view: MountedView, job: _Job) -> ViewFault | None:
         if not view.is_served:
             return ViewFault(ViewFaultKind.SERVING, "lost its view")
         if not isinstance(self._source, RemoteFiles):
@@ -180,7 +190,10 @@ class _KeptView:
         may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
         if reply.timed_out and may_repeat and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
             return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
-        for name in find_reported(read_errors(view.private), os.environ.get("PATH")):
+        errors = read_errors(view.private)
+        if job.is_traced and not view.intercepts_calls and b"ptrace" in errors:  # nothing could make way for it
+            return ViewFault(ViewFaultKind.PROCESSOR, f"needed ptrace, which is taken on {program.host.name}")
+        for name in find_reported(errors, os.environ.get("PATH")):
             return ViewFault(ViewFaultKind.UNSUPPORTED, f"needed {name}, which only {program.host.name} has")
         return None
 
@@ -232,6 +245,15 @@ def find_shell(search_path: str | None) -> bytes:
     """The shell for a caller's commands. Call it on its device."""
     found = (shutil.which(name, path=path) for path in (search_path, None) for name in SYSTEM.posix_shells)
     return os.fsencode(os.path.abspath(next(filter(None, found), "/bin/sh")))
+
+
+def _list_paths(caller: CallerProfile, local_paths: Sequence[bytes]) -> DevicePaths:
+    """Raises FileNotFoundError if this device lacks a local path."""
+    variables = {os.fsdecode(name): os.fsdecode(value) for name, value in caller.variables.items()}
+    if missing := find_missing_path(local_paths, variables, caller.user):
+        raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
+    paths = list_device_paths(caller.user, is_home=caller.device == _HOME)._replace(generated=caller.account_files)
+    return paths.replacing(map_local_paths(local_paths, variables, caller.user))
 
 
 def _adapt(program: RunningProgram, job: _Job) -> RunningProgram:

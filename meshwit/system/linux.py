@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from meshwit.lazy import lazy_module
 from meshwit.system import posix
 from meshwit.system.interface import Power, can_load, charge_of
+from meshwit.system.linux_constants import CLOCK_BOOTTIME, TCP_USER_TIMEOUT
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -102,7 +103,7 @@ class Linux(posix.Posix):
         return None if size is None else int(size) * 1024
 
     def uptime_s(self) -> float:
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        return time.clock_gettime(CLOCK_BOOTTIME)
 
     def children(self, pid: int) -> list[int]:
         found: list[int] = []
@@ -171,7 +172,7 @@ class Linux(posix.Posix):
             os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
+        sock.setsockopt(socket.IPPROTO_TCP, TCP_USER_TIMEOUT, seconds * 1000)
 
     def open_network_events(self) -> socket.socket | None:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as events:

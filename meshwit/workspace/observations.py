@@ -16,13 +16,17 @@ import msgspec
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
 from meshwit.workspace.paths import is_bytecode, is_code
 
-MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES = 1, 2, 4, 8, 16
+MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES, HAS_CAPABILITIES = 1, 2, 4, 8, 16, 32
 """The bits of `FileStatus.rights`. The first three are those of access(2)."""
 _KINDS: Final = {stat.S_IFREG: EntryKind.FILE, stat.S_IFDIR: EntryKind.FOLDER, stat.S_IFLNK: EntryKind.LINK}
 
 
 class FileStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The result of `lstat` on the caller's device, with what the caller may do there, and the target of a link."""
+    """The result of `lstat` on the caller's device, with what the caller may do there, and the target of a link.
+
+    Attributes:
+        default_mode: the permissions that a folder's default ACL allows its new entries; None if it has no such ACL.
+    """
 
     mode: int
     size: int = 0
@@ -35,6 +39,7 @@ class FileStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     rights: int = 0
     target: bytes = b""
     accessed_ns: int | None = None
+    default_mode: int | None = None
 
     @property
     def version(self) -> tuple[int, ...]:

@@ -144,7 +144,7 @@ class AttachedJob:
             command, (), options, relay.stdin.whole or b"", course=course, may_be_copied=may_be_copied
         )
         if not prepared.has_view:
-            self._fall_back(relay, "names a path of this device")
+            self._fall_back(relay, "names a snap or a path of this device")
         request = msgspec.structs.replace(unpack(prepared.packed, RunRequest), attachment=relay.attach())
         prepared = prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
         if not prepared.wants_cache or relay.stdin.has_streamed or relay.stdin.has_pending:

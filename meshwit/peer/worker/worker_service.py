@@ -59,8 +59,9 @@ from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_
 from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 from meshwit.system.sandbox.policy import search_path
-from meshwit.workspace.file_view.availability import FILE_VIEW, ViewAccess, explain_copying
+from meshwit.workspace.file_view.availability import FILE_VIEW, UNGUARDED, UNGUARDED_NOTE, ViewAccess, explain_copying
 from meshwit.workspace.file_view.call_protocol import ViewedPython
+from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.file_view.view_variables import select_own
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
@@ -511,6 +512,8 @@ class WorkerService:
         )
         shape = viewed.access, viewed.local_paths, viewed.is_training
         self._count_exactly(step.number)
+        if UNGUARDED in self.capabilities and not viewed.is_training:
+            self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)
         self._views.open(step.number, None if calling.view.terms.is_required else leave)
         prepare(
             self.admission.move_into_view(setup, opened, paths.add_drivers(variables)),
@@ -689,6 +692,8 @@ class WorkerService:
 
 
 def _check_local_paths(opened: OpenStep) -> None:
-    for path in opened.calling.local_paths if opened.calling else ():
-        if not os.path.exists(path):
-            raise StepRefusedError(f"has no {os.fsdecode(path)}")
+    if (calling := opened.calling) is None:
+        return
+    user = calling.view.user if calling.view else None
+    if path := find_missing_path(calling.local_paths, calling.environment, user):
+        raise StepRefusedError(f"has no {os.fsdecode(path)}")

@@ -36,7 +36,7 @@ class PathCondition(msgspec.Struct, frozen=True, array_like=True, gc=False):
         status: as the run found it; see `TracedPath`.
         has_times: the whole status counts.
         digest: of the content, if that counts and the times do not.
-        may_be_absent, modes: what an output may find.
+        may_be_absent, modes, default_mode: what an output may find.
     """
 
     status: FileStatus | None
@@ -47,6 +47,7 @@ class PathCondition(msgspec.Struct, frozen=True, array_like=True, gc=False):
     output: OutputUse = OutputUse.NONE
     may_be_absent: bool = False
     modes: tuple[int, ...] = ()
+    default_mode: int | None = None
 
 
 class ListingCondition(msgspec.Struct, frozen=True, array_like=True):

@@ -19,7 +19,7 @@ from meshwit.workspace.entries import Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
 from meshwit.workspace.observations import FileStatus, ListingUse
-from meshwit.workspace.paths import display_path, is_bytecode
+from meshwit.workspace.paths import display_path, is_bytecode, parents
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
 """A file that would take longer to hash than a second and than the run is identified by its status instead."""
@@ -133,12 +133,23 @@ class RunDependencies:
     def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
         if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
             return None
-        mode, change = 0o777 & ~(self._request.umask & 0o077), self._changes.get(path)
+        above = (self._trace.paths.get(folder) for folder in sorted(parents(path), reverse=True))
+        parent = next((traced.status for traced in above if traced and traced.status), FileStatus(0))
+        mode = 0o777 & ~(self._request.umask & 0o077) if parent.default_mode is None else parent.default_mode
+        mode |= parent.mode & stat.S_ISGID
+        change = self._changes.get(path)
         if seen.status is None:
             is_usual = change is not None and change.kind is EntryKind.FOLDER and seen.creation_mode == mode
         else:
             is_usual = change is None and seen.status.mode == stat.S_IFDIR | mode and len(self._trace.umasks) == 1
-        condition = PathCondition(seen.status, output=OutputUse.ENSURE_FOLDER, may_be_absent=True, modes=(mode,))
+            is_usual &= seen.status.default_mode == parent.default_mode
+        condition = PathCondition(
+            seen.status,
+            output=OutputUse.ENSURE_FOLDER,
+            may_be_absent=True,
+            modes=(mode,),
+            default_mode=parent.default_mode,
+        )
         return condition if is_usual else None
 
     def _describe_output(self, path: bytes, seen: TracedPath) -> PathCondition | None:

@@ -14,9 +14,10 @@ from meshwit.programs.run_cache import run_store
 from meshwit.programs.run_cache.cached_runs import digest_of
 from meshwit.system import SYSTEM
 from meshwit.system.file_leases import is_open_for_writing
+from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import IS_OWN, FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path, status_of
+from meshwit.workspace.paths import display_path
 
 _caller_files = lazy_module("meshwit.workspace.file_view.caller_files")  # it exists only on Linux
 
@@ -26,13 +27,14 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 def read_status(path: bytes, earlier: FileStatus | None) -> FileStatus | None:
-    """The current `TracedPath.status`, in one system call if it is still the `earlier` one. Raises nothing."""
+    """The current `TracedPath.status`, which is quick to find if it is still the `earlier` one. Raises nothing."""
     try:
-        if (found := status_of(path)) is None:
-            return None
+        found = read_current_status(path)
         if earlier and _is_unchanged(found, earlier):
             return earlier
         status: FileStatus | None = _caller_files.CallerFiles().status(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
     except OSError:
         return FileStatus(0)
     return status

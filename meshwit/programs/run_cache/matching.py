@@ -82,7 +82,7 @@ class EntryMatch:
             if condition.output is OutputUse.ENSURE_FOLDER:
                 changes.pop(short, None)
                 if now is None:
-                    changes[short] = PathEntry(EntryKind.FOLDER, mode=condition.modes[0])
+                    changes[short] = PathEntry(EntryKind.FOLDER, mode=condition.modes[0] & 0o777)
                     observed.shared_folders.append(path)
             elif condition.output is OutputUse.OVERWRITE:
                 changes[short] = replace(changes[short], source=short if now else b"")
@@ -102,7 +102,7 @@ def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> s
         return "is new" if now else "is gone"
     if stat.S_IFMT(now.mode) != stat.S_IFMT(before.mode) or now.target != before.target:
         return "has been replaced"
-    if (now.mode, now.rights) != (before.mode, before.rights):
+    if (now.mode, now.rights, now.default_mode) != (before.mode, before.rights, before.default_mode):
         return "has other permissions"
     if condition.has_size and now.size != before.size:
         return "has changed"
@@ -120,4 +120,5 @@ def _compare_output(condition: PathCondition, now: FileStatus | None) -> str:
     if stat.S_IFMT(now.mode) != kind or (kind == stat.S_IFREG and now.names > 1):
         return "has been replaced or linked"
     has_mode = not condition.modes or stat.S_IMODE(now.mode) in condition.modes
+    has_mode &= now.default_mode == condition.default_mode
     return "" if has_mode and now.rights & IS_OWN and now.rights & MAY_WRITE else "has other permissions"

@@ -16,6 +16,9 @@ KERNEL_FOLDERS: Final = (b"/proc", b"/sys", b"/dev")
 SHARED_MEMORY: Final = b"/dev/shm"
 SYSTEM_FOLDERS: Final = (b"/usr", b"/etc", b"/bin", b"/sbin", b"/lib", b"/lib32", b"/lib64", b"/libx32", b"/nix/store")
 DRIVER_FOLDER: Final = b"/.meshwit-drivers"
+SNAP_LAUNCHER: Final = b"/usr/bin/snap"
+WSL_DRIVERS: Final = b"/usr/lib/wsl"
+"""The libraries in its `lib` load the actual driver from Windows' driver store, which is mounted beside that."""
 _SERVICES: Final = (
     b"/run/avahi-daemon",
     b"/run/dbus",
@@ -30,8 +33,16 @@ _SERVICES: Final = (
 """Libraries try their sockets unasked, and do without them."""
 _OF_SESSION: Final = (b"at-spi", b"bus", b"dconf", b"doc", b"gvfsd", b"pipewire-0", b"pulse", b"systemd", b"wayland-0")
 _OF_NETWORK: Final = (b"/etc/resolv.conf", b"/etc/hosts", b"/etc/hostname", b"/etc/machine-id")
-_OF_HARDWARE: Final = (
+_HARDWARE_SERVICES: Final = (
     b"/run/udev",
+    b"/run/nvidia-fabricmanager",
+    b"/run/nvidia-persistenced",
+    b"/tmp/nvidia-mps",
+)
+"""Drivers use the sockets and pipes in these folders, which work only on the device that has the hardware."""
+_OF_HARDWARE: Final = (
+    *_HARDWARE_SERVICES,
+    WSL_DRIVERS,
     b"/run/nvidia*",
     b"/etc/OpenCL/vendors",
     b"/etc/vulkan/icd.d/nvidia*",
@@ -39,6 +50,8 @@ _OF_HARDWARE: Final = (
     b"/usr/share/glvnd/egl_vendor.d/*nvidia*",
     b"/usr/share/nvidia",
 )
+_DRIVER_LIBRARY_FOLDERS: Final = (WSL_DRIVERS + b"/lib", b"/run/opengl-driver/lib")
+"""WSL and NixOS keep drivers here, where `ldconfig` may not know them."""
 _DRIVER_LIBRARY: Final = re.compile(
     rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|(GLX|EGL|GLESv2|GLESv1_CM|vdpau)_nvidia|dxcore)\.so[\d.]*"
 )
@@ -54,11 +67,15 @@ class DevicePaths(NamedTuple):
 
     Attributes:
         bound: the path on the device, by the path in the view.
-        hidden: the caller's paths that are absent.
+        hidden: the caller's paths that are absent, unless they are bound.
+        withheld: further such paths, which may lead through the caller's symbolic links.
+        generated: the contents of read-only files that take the place of the caller's.
     """
 
     bound: dict[bytes, bytes]
     hidden: tuple[bytes, ...] = ()
+    withheld: tuple[bytes, ...] = ()
+    generated: Mapping[bytes, bytes] = {}
 
     def add_drivers(self, variables: Mapping[str, str]) -> dict[str, str]:
         """The variables with which programs find this device's GPU drivers before the caller's."""
@@ -70,10 +87,16 @@ class DevicePaths(NamedTuple):
         """With further paths of this device."""
         return self._replace(bound=self.bound | {path: path for path in paths})
 
+    def replacing(self, sources: Mapping[bytes, bytes]) -> DevicePaths:
+        """Show a path of this device at each of these paths of the caller, or nothing if this device lacks it."""
+        present = {path: source for path, source in sources.items() if os.path.exists(source)}
+        absent = (path for path in sources if path not in present)
+        return self._replace(bound=self.bound | present, withheld=(*self.withheld, *absent))
+
 
 def list_device_paths(user: int, *, is_home: bool) -> DevicePaths:
     """The paths for a caller with this user id, on its own device or on another one."""
-    services = (*_SERVICES, *(b"/run/user/%d/%s" % (user, name) for name in _OF_SESSION))
+    services = (*_SERVICES, *_HARDWARE_SERVICES, *(b"/run/user/%d/%s" % (user, name) for name in _OF_SESSION))
     if is_home:
         return DevicePaths({path: path for path in (*KERNEL_FOLDERS, *services) if os.path.exists(path)})
     hardware = (path for pattern in _OF_HARDWARE for path in glob.glob(pattern))
@@ -96,14 +119,16 @@ def _list_drivers() -> list[tuple[bytes, bytes]]:
     for file in _list_libraries():
         if _DRIVER_LIBRARY.fullmatch(name := os.path.basename(file)) and _has_own_word_size(file):
             found.setdefault(name, file)
-    if found and (tool := shutil.which("nvidia-smi")):
+    search_path = ":".join([*os.get_exec_path(), *map(os.fsdecode, _DRIVER_LIBRARY_FOLDERS)])
+    if found and (tool := shutil.which("nvidia-smi", path=search_path)):
         found[b"nvidia-smi"] = os.fsencode(tool)
     return list(found.items())
 
 
 def _list_libraries() -> Iterator[bytes]:
     """In the order of the dynamic loader."""
-    for folder in filter(None, os.fsencode(os.environ.get("LD_LIBRARY_PATH", "")).split(b":")):
+    chosen = os.fsencode(os.environ.get("LD_LIBRARY_PATH", "")).split(b":")
+    for folder in filter(None, (*chosen, *_DRIVER_LIBRARY_FOLDERS)):
         yield from glob.glob(os.path.join(glob.escape(os.path.abspath(folder)), b"lib*.so*"))
     if os.path.exists("/dev/nvidiactl") or os.path.exists("/dev/dxg"):
         with contextlib.suppress(OSError):

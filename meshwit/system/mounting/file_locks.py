@@ -13,6 +13,8 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from meshwit.system.linux_constants import F_OFD_SETLK
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 LOCK_FILE_BYTES_MAX: Final = 64
@@ -86,14 +88,14 @@ def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     if is_writable:
         with contextlib.suppress(PermissionError):  # NFS has one kind of lock, which is now held
-            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_WRLCK))
+            fcntl.fcntl(descriptor, F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_WRLCK))
 
 
 def _share(path: bytes, stack: contextlib.ExitStack, *, is_exclusive: bool, is_held: bool) -> None:
     with contextlib.ExitStack() as briefly:
         try:
             (stack if is_held else briefly).callback(os.close, descriptor := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
-            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_RDLCK))
+            fcntl.fcntl(descriptor, F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_RDLCK))
             fcntl.flock(descriptor, (fcntl.LOCK_EX if is_exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError as error:
             error.filename = path

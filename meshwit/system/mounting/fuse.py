@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import stat
 import struct
 import sys
 import time
@@ -22,9 +23,11 @@ EXPIRES_MINOR: Final = 38
 _WRITE_BYTES_MAX: Final = 1 << 20
 _FOREVER_S: Final = 10**8
 _UNKNOWN_INODE: Final = 0xFFFFFFFF
-_ASYNC_READ, _ATOMIC_O_TRUNC, _BIG_WRITES = 1, 1 << 3, 1 << 5
+_ASYNC_READ, _ATOMIC_O_TRUNC, _BIG_WRITES, _DONT_MASK = 1, 1 << 3, 1 << 5, 1 << 6
 _PARALLEL_DIROPS, _MAX_PAGES, _CACHE_SYMLINKS = 1 << 18, 1 << 22, 1 << 23
-_FEATURES: Final = _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
+_FEATURES: Final = (
+    _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _DONT_MASK | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
+)
 """The writeback cache would make small writes faster. But with it the kernel owns a file's time, and appends, which
 bypass the cache, would leave that unchanged."""
 _DIRECT_IO, _KEEP_CACHE = 1, 2
@@ -79,6 +82,7 @@ class FuseFilesystem(Protocol):
     def set_access_time(self, node: int) -> None: ...
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes: ...
     def read_link(self, node: int) -> bytes: ...
+    def mask_mode(self, folder: int, mode: int, umask: int) -> int: ...
     def make(self, folder: int, name: bytes, mode: int, target: bytes = b"") -> NodeAttributes: ...
     def create(self, folder: int, name: bytes, mode: int, flags: int) -> tuple[NodeAttributes, OpenedFile]: ...
     def link(self, node: int, folder: int, name: bytes) -> NodeAttributes: ...
@@ -134,8 +138,8 @@ class FuseConnection:
             4: self._set_attributes,
             5: lambda node, _: files.read_link(node),
             6: self._make_link,
-            8: lambda node, body: self._pack_entry(files.make(node, _name(body[16:]), _number(body))),
-            9: lambda node, body: self._pack_entry(files.make(node, _name(body[8:]), 0o40000 | _number(body))),
+            8: self._make_node,
+            9: self._make_folder,
             10: self._remove,
             11: self._remove,
             12: lambda node, body: self._rename(node, body, body[8:], 0),
@@ -251,6 +255,16 @@ class FuseConnection:
             self._files.change(node, mode=None, size=offset + length, modified_ns=None)
         return b""
 
+    def _make_node(self, folder: int, body: memoryview) -> bytes:
+        mode, umask = struct.unpack_from("<I4xI", body)
+        mode = self._files.mask_mode(folder, mode, umask)
+        return self._pack_entry(self._files.make(folder, _name(body[16:]), mode))
+
+    def _make_folder(self, folder: int, body: memoryview) -> bytes:
+        mode, umask = struct.unpack_from("<II", body)
+        mode = self._files.mask_mode(folder, stat.S_IFDIR | mode, umask)
+        return self._pack_entry(self._files.make(folder, _name(body[8:]), mode))
+
     def _make_link(self, folder: int, body: memoryview) -> bytes:
         name, target, _ = bytes(body).split(b"\0")
         return self._pack_entry(self._files.make(folder, name, 0o120777, target))
@@ -259,7 +273,8 @@ class FuseConnection:
         return self._pack_entry(self._files.link(int.from_bytes(body[:8], "little"), folder, _name(body[8:])))
 
     def _create(self, folder: int, body: memoryview) -> bytes:
-        node, opened = self._files.create(folder, _name(body[16:]), _number(body[4:]), _number(body))
+        flags, mode, umask = struct.unpack_from("<III", body)
+        node, opened = self._files.create(folder, _name(body[16:]), self._files.mask_mode(folder, mode, umask), flags)
         return self._pack_entry(node) + _pack_opened(opened)
 
     def _remove(self, folder: int, body: memoryview) -> bytes:

@@ -9,10 +9,11 @@ It obeys the process at the other end of a socket, which serves the mount:
     ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
     ("enter", [(source, target), ...])          -> ("entered",)
     ("cover", folder, lower, kept)              -> ("covered",), with a descriptor; see `LauncherLink.cover`
-    ("intercept",)                              -> ("intercepting",), with a descriptor for `local_services`
+    ("intercept",)                              -> ("intercepting",), with a descriptor for `intercepted_calls`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
+    ("release", pid)                            -> nothing; see `_release`
     ("count",)                                  -> ("descendants", whether any are left)
     ("clear",)                                  -> ("cleared",), once they are killed
     ("exec", arguments, folder, variables)      -> nothing
@@ -47,10 +48,14 @@ _MS_NOSUID_NODEV, _MS_RBIND, _MNT_DETACH = 6, 0x5000, 2
 _PR_SET_CHILD_SUBREAPER = 36
 _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
 """Numbers of the system call, which only some C libraries wrap."""
-_SECCOMP = {"x86_64": (317, 42, 0xC000003E), "aarch64": (277, 203, 0xC00000B7)}
-"""The numbers of `seccomp` and `connect`, and of the architecture."""
+CONNECT = {"x86_64": 42, "aarch64": 203}
+_SECCOMP = {"x86_64": (317, 101, 0xC000003E), "aarch64": (277, 117, 0xC00000B7)}
+"""The numbers of `seccomp` and `ptrace`, and of the architecture."""
+_O_PATH = 0o10000000
+"""See `linux_constants`, which this program cannot import."""
 _DESCRIPTORS_MAX = 8
 _PTRACE_CONT, _PTRACE_SEIZE, _PTRACE_LISTEN, _TRACE_FORKS, _EVENT_STOP = 7, 0x4206, 0x4208, 6, 128
+PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_DETACH, _PTRACE_INTERRUPT = 0, 16, 17, 0x4207
 _WAIT_FOR_ALL = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -90,6 +95,7 @@ class ViewLauncher:
         self._channel, self._folder = channel, b""
         self._running = 0
         self._root = -1
+        self._releasing: set[int] = set()
         self._is_watching = self._has_sigill = False
 
     def serve(self) -> None:
@@ -162,7 +168,7 @@ class ViewLauncher:
                 _call("mount", kind, folder, kind, ctypes.c_ulong(_MS_NOSUID_NODEV), options)
                 mounts.callback(_call, "umount2", folder, _MNT_DETACH)
 
-            sources = {path: b"/proc/self/fd/%d" % hold(path, os.O_PATH) for path in kept}
+            sources = {path: b"/proc/self/fd/%d" % hold(path, _O_PATH) for path in kept}
             mount(b"tmpfs", b"")
             os.mkdir(upper := folder + b"/upper")
             os.mkdir(work := folder + b"/work")
@@ -177,14 +183,13 @@ class ViewLauncher:
             send_message(self._channel, ("covered",), [written])
 
     def _intercept(self) -> None:
-        """Have every `connect` wait for the server. Before Linux 5.5, it could not let one continue."""
+        """Have the calls of `_build_filter` wait for the server. Before Linux 5.5, it could not let one continue."""
         system = os.uname()
         version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
         if system.machine not in _SECCOMP or version < [5, 5]:
             raise OSError(errno.ENOSYS, "")
-        seccomp, connect, arch = _SECCOMP[system.machine]
-        load, skip_unless, notify, allow = 0x20, 0x15, (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
-        steps = (load, 0, 0, 4), (skip_unless, 0, 3, arch), (load, 0, 0, 0), (skip_unless, 0, 1, connect), notify, allow
+        seccomp = _SECCOMP[system.machine][0]
+        steps = _build_filter(system.machine, is_watching=self._is_watching)
         code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
         set_filter, with_listener_at_full_speed = 1, 12
         program = struct.pack("HP", len(steps), ctypes.addressof(code))
@@ -196,6 +201,11 @@ class ViewLauncher:
         """Trace further programs, to learn if any of their processes dies of SIGILL: a pipeline would hide that."""
         self._is_watching = is_watching
         return ("watching",)
+
+    def _release(self, pid: int) -> None:
+        """Stop tracing a process, so that a debugger can. It must be stopped for that, so `_reap` does the rest."""
+        if _libc.ptrace(_PTRACE_INTERRUPT, pid, None, None) == 0:
+            self._releasing.add(pid)
 
     def _spawn(
         self,
@@ -227,8 +237,10 @@ class ViewLauncher:
         try:
             while (event := os.waitpid(-1, os.WNOHANG | _WAIT_FOR_ALL))[0]:
                 pid, status = event
+                is_released = pid in self._releasing
+                self._releasing.discard(pid)
                 if os.WIFSTOPPED(status):
-                    _resume(pid, status)
+                    _resume(pid, status, is_released=is_released)
                     continue
                 self._has_sigill |= os.WIFSIGNALED(status) and os.WTERMSIG(status) == signal.SIGILL
                 if pid == self._running:
@@ -253,6 +265,24 @@ class ViewLauncher:
                 select.select([], [], [], 0.002)
         self._running = 0
         return ("cleared",)
+
+
+def _build_filter(machine: str, *, is_watching: bool) -> list[tuple[int, int, int, int]]:
+    """Build a BPF program that selects `connect`, and while programs are traced, the calls that begin another trace.
+
+    A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
+    """
+    _, ptrace, arch = _SECCOMP[machine]
+    load, compare = 0x20, 0x15
+    number_at, arch_at, first_argument_at = 0, 4, 16
+    notify, allow = (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
+    steps = [(load, 0, 0, arch_at), (compare, 1, 0, arch), allow]
+    steps += [(load, 0, 0, number_at), (compare, 0, 1, CONNECT[machine]), notify]
+    if is_watching:
+        steps += [(compare, 1, 0, ptrace), allow, (load, 0, 0, first_argument_at)]
+        for request in (PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_SEIZE):
+            steps += [(compare, 0, 1, request), notify]
+    return [*steps, allow]
 
 
 def _start_session(
@@ -293,11 +323,12 @@ def _start_session(
     return pid
 
 
-def _resume(pid: int, status: int) -> None:
+def _resume(pid: int, status: int, *, is_released: bool) -> None:
     """Let a traced process continue as it would have; see ptrace(2)."""
     event, number = status >> 16, os.WSTOPSIG(status)
     is_suspended = event == _EVENT_STOP and number != signal.SIGTRAP
-    _libc.ptrace(_PTRACE_LISTEN if is_suspended else _PTRACE_CONT, pid, None, ctypes.c_void_p(0 if event else number))
+    request = _PTRACE_LISTEN if is_suspended else _PTRACE_CONT
+    _libc.ptrace(_PTRACE_DETACH if is_released else request, pid, None, ctypes.c_void_p(0 if event else number))
 
 
 def _list_children() -> list[int]:

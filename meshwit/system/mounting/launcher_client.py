@@ -10,10 +10,11 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from meshwit.system import SYSTEM
 
@@ -25,10 +26,13 @@ if TYPE_CHECKING:
     import psutil
 
 PROBE_S: Final = 20.0
+RELEASE_S: Final = 40.0
+"""A traced process cannot be released while it waits for a file, which can take 30 s."""
 RESTRICTION: Final = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
 APPARMOR: Final = "AppArmor forbids mounts in user namespaces"
 NO_NAMESPACES: Final = "user namespaces are not allowed"
 NO_FUSE: Final = "/dev/fuse is missing or not accessible"
+LISTENER_TAKEN: Final = "another program intercepts system calls there, as WSL does for mirrored networking"
 PROFILED_ENV: Final = Path("/usr/local/libexec/meshwit/env")
 """A copy of `env` for which an AppArmor profile allows user namespaces. The programs that it starts inherit that."""
 
@@ -102,13 +106,25 @@ class LauncherLink:
         """Replace a folder, but for the `kept` paths in it, by a tmpfs over `lower`. Returns the tmpfs's descriptor."""
         return self._request(("cover", folder, lower, list(kept)))[1][0]
 
-    def intercept_connects(self) -> int:
-        """A descriptor for `answer_connects`, which must serve it from now on."""
+    def intercept_calls(self) -> int:
+        """Return a descriptor that `answer_calls` must serve from now on. Call it after `watch_instructions`."""
         return self._request(("intercept",))[1][0]
 
     def watch_instructions(self, *, is_needed: bool) -> None:
-        """Set whether `has_sigill` covers all processes of further programs, which then cannot use a debugger."""
+        """Set whether `has_sigill` covers all processes of further programs, by tracing them."""
         self._request(("watch", is_needed))
+
+    def release_process(self, pid: int) -> None:
+        """Wait until the launcher no longer traces a process. Any thread may call it while a program runs."""
+        if self._is_tracing(pid):
+            launcher.send_message(self._channel, ("release", pid))
+            until = time.monotonic() + RELEASE_S
+            while self._is_tracing(pid) and time.monotonic() < until:
+                time.sleep(0.001)
+
+    def _is_tracing(self, pid: int) -> bool:
+        status = Path(f"/proc/{pid}/status").read_bytes()
+        return self._process is not None and b"\nTracerPid:\t%d\n" % self._process.pid in status
 
     def spawn(
         self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str], descriptors: Sequence[int]
@@ -166,15 +182,36 @@ def is_restricted() -> bool:
     return False
 
 
+class ViewSupport(NamedTuple):
+    """What a device lacks for views. An empty field means that it lacks nothing.
+
+    Attributes:
+        obstacle: why it cannot mount one.
+        why_unguarded: why its views do not notice connections to `localhost`.
+    """
+
+    obstacle: str = ""
+    why_unguarded: str = ""
+
+
 @cache
-def find_obstacle() -> str:
-    """Why this process cannot mount a view; empty if it can. It tries, which takes some hundredths of a second."""
+def probe_views() -> ViewSupport:
+    """Try to mount a view, which takes some hundredths of a second."""
     try:
         with tempfile.TemporaryDirectory() as folder, contextlib.closing(LauncherLink.start()) as link:
             link._channel.settimeout(PROBE_S)
             os.close(link.mount(os.geteuid(), os.getegid(), Path(folder)))
+            return ViewSupport(why_unguarded=_probe_interception(link))
     except OSError as reason:
-        return describe_obstacle(reason)
+        return ViewSupport(obstacle=describe_obstacle(reason))
+
+
+def _probe_interception(link: LauncherLink) -> str:
+    try:
+        os.close(link.intercept_calls())
+    except OSError as reason:
+        known = {errno.EBUSY: LISTENER_TAKEN, errno.ENOSYS: "that needs Linux 5.5 on x86-64 or ARM64"}
+        return known.get(reason.errno or 0, f"seccomp fails: {reason.strerror or reason}")
     return ""
 
 

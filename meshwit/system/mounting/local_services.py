@@ -3,55 +3,62 @@
 from __future__ import annotations
 
 import contextlib
-import errno
-import fcntl
 import ipaddress
 import os
-import select
+import re
 import socket
-import struct
 import sys
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-_REQUEST: Final = struct.Struct("=QI20xQQ32x")
-_RESPONSE: Final = struct.Struct("=QqiI")
-_RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
 _ADDRESS_AT: Final[dict[int, slice]] = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
 _LISTENING: Final = "0A"
+_DNS_PORT: Final = 53
+
+
+def list_listeners() -> dict[int, int]:
+    """Return the TCP ports on which this device listens, each with the inode of one of its sockets."""
+    found: dict[int, int] = {}
+    for name in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError), open(f"/proc/self/net/{name}", encoding="ascii") as table:
+            for fields in map(str.split, table):
+                if fields[3] == _LISTENING:
+                    found.setdefault(int(fields[1].rpartition(":")[2], 16), int(fields[9]))
+    return found
 
 
 def find_listener(port: int) -> int:
     """The inode of a socket that listens on a TCP port of this device; 0 if there is none."""
-    for name in ("tcp", "tcp6"):
-        with contextlib.suppress(OSError), open(f"/proc/self/net/{name}", encoding="ascii") as table:
-            for fields in map(str.split, table):
-                if fields[3] == _LISTENING and fields[1].endswith(f":{port:04X}"):
-                    return int(fields[9])
-    return 0
+    return list_listeners().get(port, 0)
 
 
-def answer_connects(notifications: int, is_allowed: Callable[[int], bool]) -> None:
-    """Decide each `connect` to a loopback port until no process is left, and close; see seccomp_unotify(2)."""
-    poll = select.poll()
-    poll.register(notifications, select.POLLIN)
-    with open(notifications, "rb", buffering=0):
-        while poll.poll()[0][1] == select.POLLIN:
-            with contextlib.suppress(OSError):  # the call was interrupted
-                fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))
-                key, thread, _, address = _REQUEST.unpack(request)
-                port = _read_loopback_port(thread, address)
-                verdict = (0, _CONTINUE) if not port or is_allowed(port) else (-errno.ECONNREFUSED, 0)
-                fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, *verdict))
-
-
-def _read_loopback_port(thread: int, address: int) -> int:
+def read_service_port(thread: int, descriptor: int, address: int) -> int:
+    """Return the port of a thread's `connect` with these arguments, or 0 if it cannot mean a service of the caller."""
     with contextlib.suppress(OSError, OverflowError, ValueError), open(f"/proc/{thread}/mem", "rb", 0) as memory:
         data = os.pread(memory.fileno(), 28, address)
-        if (place := _ADDRESS_AT.get(int.from_bytes(data[:2], sys.byteorder))) is not None:
-            host = ipaddress.ip_address(data[place])
-            host = getattr(host, "ipv4_mapped", None) or host
-            return int.from_bytes(data[2:4], "big") if host.is_loopback or host.is_unspecified else 0
+        if (place := _ADDRESS_AT.get(int.from_bytes(data[:2], sys.byteorder))) is None:
+            return 0
+        host, port = ipaddress.ip_address(data[place]), int.from_bytes(data[2:4], "big")
+        host = getattr(host, "ipv4_mapped", None) or host
+        if port == _DNS_PORT and str(host) in _list_name_servers():
+            return 0
+        if (host.is_loopback or host.is_unspecified) and _may_be_tcp(thread, descriptor):
+            return port
     return 0
+
+
+def _may_be_tcp(thread: int, descriptor: int) -> bool:
+    """The C library connects UDP sockets without sending anything, to sort the addresses of a name."""
+    try:
+        return b"TCP" in os.getxattr(f"/proc/{thread}/fd/{descriptor}", "system.sockprotoname")
+    except OSError:
+        return True
+
+
+def _list_name_servers() -> list[str]:
+    """A view has this device's `resolv.conf`, so its programs mean this device's servers."""
+    named = []
+    with contextlib.suppress(OSError), open("/etc/resolv.conf", encoding="ascii", errors="replace") as file:
+        named = re.findall(r"(?m)^nameserver[ \t]+([\da-f.:]+)", file.read())
+    return named or ["127.0.0.1"]

@@ -109,12 +109,12 @@ def read_path_argument(thread: int) -> bytes:
 
 
 def read_creation_mode(thread: int) -> int | None:
-    """The mode with which its current `open` would create an absent file; None if it is not known to do so."""
+    """The mode that its current `open` requests for an absent file; None if it is not known to create one."""
     number, arguments, *_ = read_call(thread)
     at = _FLAGS_AT.get(os.uname().machine, {}).get(number)
     if at is None or not arguments[at] & os.O_CREAT:
         return None
-    return arguments[at + 1] & ~read_umask(thread) & 0o7777
+    return arguments[at + 1] & 0o7777
 
 
 def read_umask(thread: int) -> int:

@@ -26,6 +26,7 @@ import psutil
 
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.linux_constants import O_PATH
 from meshwit.system.process_memory import shared_total
 from meshwit.system.sandbox import broker, landlock, tiers
 from meshwit.system.sandbox.policy import Exceeded, SandboxPolicy
@@ -87,7 +88,7 @@ class Warden:
         ours, theirs = socket.socketpair()
 
         def confine() -> None:
-            own = os.open("/proc/self", os.O_PATH)  # a rule for it lasts only while it is open somewhere
+            own = os.open("/proc/self", O_PATH)  # a rule for it lasts only while it is open somewhere
             landlock.restrict_self(policy, abi)
             landlock.call_libc("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
             socket.send_fds(theirs, [b"."], [calls.load(), own])

@@ -17,6 +17,9 @@ _launching = lazy_module("meshwit.system.mounting.launcher_client")
 FILE_VIEW: Final = "file_view"
 """A capability. A peer that has it, even as false, can serve its files."""
 OBSTACLE: Final = "file_view.obstacle"
+UNGUARDED: Final = "file_view.unguarded"
+"""A capability that says why the views of a device do not notice connections to `localhost`."""
+UNGUARDED_NOTE: Final = "gives tasks its own localhost instead of yours; `meshwit doctor` says why"
 LOCAL_PATHS: Final = "paths.local"
 """The capability of a peer that runs a job with local paths only if its device has them."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
@@ -77,8 +80,9 @@ def view_capabilities() -> dict[str, object]:
     portable: dict[str, object] = {LOCAL_PATHS: True, ATTACHED_PROGRAMS: True}
     if SYSTEM.name != "linux":
         return portable
-    obstacle = _launching.find_obstacle() if is_wanted(os.environ) else TURNED_OFF
-    return portable | {FILE_VIEW: not obstacle} | ({OBSTACLE: obstacle} if obstacle else {})
+    obstacle, why_unguarded = _launching.probe_views() if is_wanted(os.environ) else (TURNED_OFF, "")
+    reasons = {OBSTACLE: obstacle, UNGUARDED: why_unguarded}
+    return portable | {FILE_VIEW: not obstacle} | {name: reason for name, reason in reasons.items() if reason}
 
 
 def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:

@@ -35,9 +35,9 @@ from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
-from meshwit.workspace.file_view.exports import list_credentials
+from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt
-from meshwit.workspace.file_view.queries import CommitChanges, ReportReads, ViewFaultError
+from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import display_path
@@ -55,7 +55,9 @@ class _CallServer:
         self._link, self._calls = PeerLink(python.access), 0
         self._store = _blob_store.BlobStore(Path(python.blobs))
         caller = python.caller
-        self.paths = _list_paths(python)
+        profile = self._link.ask(DescribeCaller()).caller
+        assert profile is not None
+        self.paths = _list_paths(python)._replace(generated=profile.account_files)
         shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
         source = RemoteFiles(python.device, self._link)
         publish = self._publish if python.is_training else None
@@ -125,15 +127,12 @@ class _CallServer:
 
 def _list_paths(python: ViewedPython) -> DevicePaths:
     own = map(os.fsencode, (python.blobs, python.scratch, python.pool_folder))
-    paths = list_device_paths(python.caller.user, is_home=False).including([*own, *python.local_paths])
-    bound = paths.bound | {_MODULES + b"/meshwit": os.fsencode(next(iter(meshwit.__path__)))}
-    if not python.is_training:
-        return paths._replace(bound=bound)
-    # A training cannot move to the caller's device for a credential, so it gets this device's.
-    callers, devices = list_credentials(python.variables), list_credentials(os.environ)
-    stores = {os.fsencode(callers[name]): os.fsencode(devices[name]) for name in callers}
-    present = {path: own for path, own in stores.items() if os.path.exists(own)}
-    return DevicePaths(bound | present, (*paths.hidden, *stores))
+    user = python.caller.user
+    sources = {_MODULES + b"/meshwit": os.fsencode(next(iter(meshwit.__path__)))}
+    if python.is_training:  # it cannot move to the caller's device for a credential, so it gets this device's
+        sources |= {path: locate_own_store(name) for path, name in list_stores(python.variables, user).items()}
+    sources |= map_local_paths(python.local_paths, python.variables, user)
+    return list_device_paths(user, is_home=False).including(own).replacing(sources)
 
 
 def _serve(python: ViewedPython, worker: int, lifeline: str, sockets: list[socket.socket], flag: int) -> None:

@@ -12,10 +12,13 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system.inherited_modes import DEFAULT_ACL, read_default_mode
+from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.folder_listing import is_internal_name
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,
+    HAS_CAPABILITIES,
     IS_OWN,
     MAY_ENTER,
     MAY_READ,
@@ -64,11 +67,12 @@ class CallerFiles:
     def status(self, path: bytes, *, is_fresh: bool = False) -> FileStatus | None:
         """See `FileSource`."""
         try:
-            found = os.lstat(path)
+            found = read_current_status(path)
             is_link = stat.S_ISLNK(found.st_mode)
             target = os.readlink(path) if is_link else b""
         except (FileNotFoundError, NotADirectoryError):
             return None
+        attributes = [] if is_link else _list_attributes(path)
         return FileStatus(
             mode=found.st_mode,
             size=found.st_size,
@@ -78,28 +82,28 @@ class CallerFiles:
             inode=found.st_ino,
             names=found.st_nlink,
             blocks=found.st_blocks,
-            rights=IS_OWN if is_link else self._find_rights(path, found),
+            rights=IS_OWN if is_link else self._find_rights(path, found) | _summarize_attributes(attributes),
             target=target,
             accessed_ns=found.st_atime_ns,
+            default_mode=read_default_mode(path) if DEFAULT_ACL in attributes else None,
         )
 
     def _find_rights(self, path: bytes, found: os.stat_result) -> int:
         mode = found.st_mode
+        possible = MAY_READ | MAY_WRITE | (MAY_ENTER if mode & 0o111 or stat.S_ISDIR(mode) else 0)
         if self._user == 0:
-            rights = IS_OWN | MAY_READ | MAY_WRITE | (MAY_ENTER if mode & 0o111 or stat.S_ISDIR(mode) else 0)
-        elif found.st_uid == self._user:
-            rights = IS_OWN | mode >> 6 & 7
-        else:  # only where the group has other rights than everybody do groups and access lists matter
-            unclear = (right for right in (MAY_READ, MAY_WRITE, MAY_ENTER) if (mode ^ mode >> 3) & right)
-            rights = mode & mode >> 3 & 7 | sum(right for right in unclear if os.access(path, right))
-        with contextlib.suppress(OSError):
-            if any(name.startswith("user.") for name in os.listxattr(path)):
-                return rights | HAS_ATTRIBUTES
-        return rights
+            return IS_OWN | possible
+        is_own = found.st_uid == self._user
+        if is_own and mode & 0o700:  # some drives answer every `access` with yes, even for a write-protected file
+            return IS_OWN | mode >> 6 & 7
+        # The access lists of NFSv4 and SMB can grant what no bit of the mode shows.
+        granted = IS_OWN if is_own else mode & mode >> 3 & 7
+        unclear = (right for right in (MAY_READ, MAY_WRITE, MAY_ENTER) if right & possible & ~granted)
+        return granted | sum(right for right in unclear if os.access(path, right))
 
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:
         """See `FileSource`."""
-        changed_ns = os.lstat(path).st_ctime_ns
+        changed_ns = read_current_status(path).st_ctime_ns
         is_recent = _time_to_settle(changed_ns) > 0
         with os.scandir(path) as found:
             entries = [entry for entry in found if not is_internal_name(entry.name)]
@@ -127,6 +131,17 @@ class CallerFiles:
 def describe_change(path: bytes) -> ViewFaultError:
     """The error for a file that has changed under an attempt."""
     return ViewFaultError(ViewFaultKind.CHANGED, f"used {display_path(path)}, which changed meanwhile", path)
+
+
+def _list_attributes(path: bytes) -> list[str]:
+    with contextlib.suppress(OSError):
+        return os.listxattr(path)
+    return []
+
+
+def _summarize_attributes(names: list[str]) -> int:
+    bits = HAS_CAPABILITIES if "security.capability" in names else 0
+    return bits | (HAS_ATTRIBUTES if any(name.startswith("user.") for name in names) else 0)
 
 
 def _time_to_settle(changed_ns: int) -> float:

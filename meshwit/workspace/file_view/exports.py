@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import itertools
 import os
+import shlex
 import stat
 import sys
 from collections.abc import Iterable, Mapping
@@ -18,7 +19,9 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.device_paths import KERNEL_FOLDERS, SHARED_MEMORY
+from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.file_view.caller_files import CallerFiles, describe_change
+from meshwit.workspace.file_view.credentials import list_stores, match_other_store
 from meshwit.workspace.file_view.queries import (
     BLOCK_BYTES,
     PRIVATE_LINK,
@@ -39,53 +42,6 @@ BLOCKS_MAX: Final = 32
 ENTRIES_MAX: Final = 50_000
 """Statuses in one answer, which must stay below the size limit of a message."""
 NAMES_BYTES_MAX: Final = 64 * 10**6
-CREDENTIALS: Final = (
-    ".aws",
-    ".azure",
-    ".cache/huggingface/stored_tokens",
-    ".cache/huggingface/token",
-    ".cargo/credentials.toml",
-    ".config/BraveSoftware",
-    ".config/chromium",
-    ".config/gcloud",
-    ".config/gh",
-    ".config/google-chrome",
-    ".config/rclone",
-    ".docker/config.json",
-    ".git-credentials",
-    ".gnupg",
-    ".kaggle",
-    ".kube",
-    ".local/share/keyrings",
-    ".local/share/kwalletd",
-    ".mozilla",
-    ".my.cnf",
-    ".netrc",
-    ".npmrc",
-    ".password-store",
-    ".pgpass",
-    ".pki",
-    ".pypirc",
-    ".s3cfg",
-    ".ssh",
-    ".thunderbird",
-    ".vault-token",
-    ".Xauthority",
-)
-"""Relative to the home folder."""
-_MOVED_BY: Final = {
-    "XDG_CACHE_HOME": ".cache",
-    "XDG_CONFIG_HOME": ".config",
-    "XDG_DATA_HOME": ".local/share",
-    "AWS_SHARED_CREDENTIALS_FILE": ".aws",
-    "DOCKER_CONFIG": ".docker",
-    "GNUPGHOME": ".gnupg",
-    "GOOGLE_APPLICATION_CREDENTIALS": ".config/gcloud",
-    "HF_HOME": ".cache/huggingface",
-    "KUBECONFIG": ".kube",
-    "NETRC": ".netrc",
-    "XAUTHORITY": ".Xauthority",
-}
 _OF_SYSTEM: Final = ("/etc/shadow", "/etc/gshadow", "/etc/ssh", "/etc/ssl/private", "/etc/krb5.keytab", "/run/secrets")
 
 
@@ -101,12 +57,9 @@ class ExportedFiles:
     def __init__(self, folder: bytes, variables: Mapping[str, str], own: Iterable[Path]) -> None:
         self._files, self._inside = CallerFiles(), join_path(folder, b"")
         self._is_ignored = FolderListing(Path(os.fsdecode(folder)), Audience.OWNER).is_ignored
-        usual = {"HOME": variables.get("HOME", "")}
-        stores = {path for given in (variables, usual, os.environ, {}) for path in list_credentials(given).values()}
-        stores |= {*own, *map(Path, _OF_SYSTEM)}
-        linked = (child for store in stores if os.path.isdir(store) for child in _list_links(store))
-        roots = {*KERNEL_FOLDERS, *(os.path.realpath(os.fsencode(store)) for store in (*stores, *linked))}
-        self._private = tuple(root + b"/" for root in roots)
+        self._stores = _resolve_links({**list_stores(os.environ), **list_stores(variables)})
+        others = _resolve_links(map(os.fsencode, (*map(str, own), *_OF_SYSTEM)))
+        self._private = tuple(root + b"/" for root in (*KERNEL_FOLDERS, *self._stores, *others))
 
     def answer(self, query: ExaminePaths | ListNames | ReadBlocks) -> ViewAnswer:
         """Raises ViewFaultError."""
@@ -121,6 +74,8 @@ class ExportedFiles:
         """Whether the contents of a path stay on this device. That it exists is no secret."""
         if (path + b"/").startswith(self._private) or os.fsencode(KEPT_FOLDER) in path.split(b"/"):
             return True
+        if match_other_store(path):
+            return True
         relative = os.fsdecode(path.removeprefix(self._inside))
         return path.startswith(self._inside) and self._is_ignored(relative + "/" * is_folder)
 
@@ -134,7 +89,7 @@ class ExportedFiles:
         is_real = lru_cache(None)(_is_real)
         statuses = {
             path: self._status(path) if is_real(os.path.dirname(path)) and not _has_dots(path) else None
-            for path in query.paths[:ENTRIES_MAX]
+            for path in sorted(query.paths[:ENTRIES_MAX])  # folders first; see `read_current_status`
         }
         limit = min(query.entries_max, ENTRIES_MAX)
         if not (limit > 0 and is_real(query.folder)) or self.is_private(query.folder, is_folder=True):
@@ -166,7 +121,7 @@ class ExportedFiles:
 
     def _list(self, query: ListNames) -> ViewAnswer:
         self._check(query.path, is_folder=True)
-        if query.changed_ns and os.lstat(query.path).st_ctime_ns == query.changed_ns:
+        if query.changed_ns and read_current_status(query.path).st_ctime_ns == query.changed_ns:
             return ViewAnswer()
         if len((names := self._files.names(query.path)).names) > NAMES_BYTES_MAX:
             raise ViewFaultError(
@@ -183,17 +138,11 @@ class ExportedFiles:
         if not _is_real(path):  # a view follows links itself, so this one is new, or meant to get around the check
             raise describe_change(path)
         if self.is_private(path, is_folder=is_folder):
-            raise ViewFaultError(ViewFaultKind.PRIVATE, f"needed {display_path(path)}, which is private", path)
-
-
-def list_credentials(variables: Mapping[str, str]) -> dict[str, Path]:
-    """Where a process with these variables has each of the `CREDENTIALS`."""
-    found = {name: Path(variables.get("HOME") or Path.home(), name) for name in CREDENTIALS}
-    for variable, moved in _MOVED_BY.items():
-        for name in found if os.path.isabs(value := variables.get(variable, "")) else ():
-            if Path(name).is_relative_to(moved):
-                found[name] = Path(value, Path(name).relative_to(moved))
-    return found
+            detail = f"needed {display_path(path)}, which is private"
+            stores = (store for root, store in self._stores.items() if (path + b"/").startswith(root + b"/"))
+            if store := next(stores, match_other_store(path)):
+                detail += f" (with --local {shlex.quote(display_path(store))}, each device uses its own, or none)"
+            raise ViewFaultError(ViewFaultKind.PRIVATE, detail, path)
 
 
 def _is_real(path: bytes) -> bool:
@@ -207,6 +156,15 @@ def _has_dots(path: bytes) -> bool:
 def _respell(path: bytes) -> bytes:
     folder, name = os.path.split(path)
     return join_path(folder, name.swapcase())
+
+
+def _resolve_links(stores: Iterable[bytes]) -> dict[bytes, bytes]:
+    """Return the real paths that hold the contents of stores, each with its store."""
+    return {
+        os.path.realpath(path): store
+        for store in stores
+        for path in (store, *map(os.fsencode, _list_links(Path(os.fsdecode(store)))))
+    }
 
 
 def _list_links(store: Path) -> list[Path]:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system.mounting.device_paths import SHARED_MEMORY
+from meshwit.system.mounting.device_paths import SHARED_MEMORY, SNAP_LAUNCHER
 from meshwit.system.mounting.fuse import (
     OPENED_TO_EXECUTE,
     RENAME_NOREPLACE,
@@ -29,6 +29,7 @@ from meshwit.workspace.file_view.queries import BLOCK_BYTES, ViewFaultError, cou
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,
+    HAS_CAPABILITIES,
     IS_OWN,
     MAY_ENTER,
     MAY_READ,
@@ -138,6 +139,10 @@ class ViewFilesystem:
                 del self._nodes[node]
                 self._layer.drop(found)
 
+    def mask_mode(self, folder: int, mode: int, umask: int) -> int:
+        """See `FuseFilesystem`."""
+        return self._nodes[folder].mask_mode(mode, umask)
+
     def make(self, folder: int, name: bytes, mode: int, target: bytes = b"") -> NodeAttributes:
         """See `FuseFilesystem`."""
         node = self._make(parent := self._nodes[folder], name, mode, target)
@@ -235,6 +240,8 @@ class ViewFilesystem:
         if not folder.links:
             raise refuse(errno.ENOENT)
         path = join_path(self._layer.locate(folder), name)
+        if path in self._layer.rules.withheld and self._layer.source.status(path):
+            raise refuse(errno.EACCES)  # the change would replace something of the caller's that the task cannot see
         if folder.is_system or path.startswith(self._reserved):
             if is_bytecode(path):
                 raise refuse(errno.EROFS)
@@ -374,7 +381,9 @@ class ViewFilesystem:
             self._require(node, MAY_ENTER)
             if node.name in _CHANGES_OWNERS:
                 raise ViewFaultError(ViewFaultKind.SPECIAL, f"ran {display_path(node.name)}")
-            if node.mode & (stat.S_ISUID | stat.S_ISGID):
+            if node.origin == SNAP_LAUNCHER:  # a confined snap could not see a copy either
+                raise ViewFaultError(ViewFaultKind.SPECIAL, "ran a snap")
+            if node.mode & (stat.S_ISUID | stat.S_ISGID) or self._rights(node) & HAS_CAPABILITIES:
                 raise ViewFaultError(
                     ViewFaultKind.UNSUPPORTED, f"ran {display_path(node.name)}, which needs privileges"
                 )

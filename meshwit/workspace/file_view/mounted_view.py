@@ -18,8 +18,9 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
+from meshwit.system.mounting.intercepted_calls import answer_calls
 from meshwit.system.mounting.launcher_client import LauncherLink
-from meshwit.system.mounting.local_services import answer_connects, find_listener
+from meshwit.system.mounting.local_services import find_listener
 from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import ContentPacker, Entries
@@ -98,6 +99,7 @@ class MountedView:
         private: a folder for the files of tasks.
         on_use: called when a task first needs validation.
         on_fault: called when an attempt no longer counts.
+        intercepts_calls: `guard_local_services` has succeeded, which also lets traced programs use a debugger.
     """
 
     def __init__(
@@ -117,7 +119,7 @@ class MountedView:
         self._importers: set[tuple[int, bytes]] = set()
         self._job: object = None
         self._refreshed_at = time.monotonic()
-        self._is_live = False
+        self._is_live = self.intercepts_calls = False
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
             stack.callback(launcher.close)
@@ -131,11 +133,14 @@ class MountedView:
 
     def _mount(self, folder: bytes) -> None:
         shape = self.shape
-        binds = sorted((self._resolve(target), source) for target, source in shape.paths.bound.items())
+        bound = self._write_generated() | shape.paths.bound
+        binds = sorted((self._resolve(target), source) for target, source in bound.items())
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
+        withheld = frozenset(map(self._resolve, shape.paths.withheld))
         rules = LayerRules(
             mount_points={target: os.path.isdir(source) for target, source in binds} | {MEMORY_PROBE: True},
-            hidden=frozenset(shape.paths.hidden),
+            hidden=withheld.union(shape.paths.hidden),
+            withheld=withheld,
             exempt=shape.exempt,
             is_root=shape.user == 0,
         )
@@ -160,14 +165,28 @@ class MountedView:
         self._server.start()
         self.launcher.enter([(source, target) for target, source in binds])
 
+    def _write_generated(self) -> dict[bytes, bytes]:
+        files = {}
+        for number, (path, content) in enumerate(self.shape.paths.generated.items()):
+            file = self.private / f"generated-{number}"
+            file.write_bytes(content)
+            file.chmod(0o444)
+            files[path] = os.fsencode(file)
+        return files
+
     def _resolve(self, path: bytes) -> bytes:
         """Follow the caller's links in the parents of a mount point."""
         resolved, (*waiting, last), links = b"/", path.strip(b"/").split(b"/"), 0
         while waiting:
             following = os.path.normpath(os.path.join(resolved, waiting.pop(0)))
             status = None
-            with contextlib.suppress(OSError):
+            try:
                 status = self._source.status(following)
+            except OSError:
+                pass
+            except ViewFaultError as error:  # only a task that goes there needs a private folder
+                if error.fault.kind is not ViewFaultKind.PRIVATE:
+                    raise
             if status and stat.S_ISLNK(status.mode) and (links := links + 1) <= _LINKS_MAX:
                 waiting[:0] = filter(None, status.target.split(b"/"))
                 resolved = b"/" if status.target.startswith(b"/") else resolved
@@ -206,8 +225,9 @@ class MountedView:
             return True
 
         with contextlib.suppress(OSError):
-            arguments = self.launcher.intercept_connects(), is_allowed
-            threading.Thread(target=answer_connects, args=arguments, name="meshwit-connects", daemon=True).start()
+            arguments = self.launcher.intercept_calls(), is_allowed, self.launcher.release_process
+            threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
+            self.intercepts_calls = True
 
     def guard_shared_memory(self) -> None:
         """Where the kernel allows, and unless the job has declared it local, replace `/dev/shm`."""

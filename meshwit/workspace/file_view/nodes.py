@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system.linux_constants import SEEK_HOLE
 from meshwit.workspace.file_view.caller_files import FileSource, describe_change
 from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.observations import IS_OWN, FileStatus, ViewFaultKind
@@ -38,6 +39,7 @@ class ViewNode:
         "appenders",
         "children",
         "content",
+        "default_mode",
         "disk",
         "handles",
         "has_new_attributes",
@@ -63,6 +65,7 @@ class ViewNode:
         self.number, self.origin, self.status = number, origin, state if origin else None
         self.mode, self.size, self.modified_ns = state.mode, state.size, state.modified_ns
         self.disk, self.target = state.disk, state.target
+        self.default_mode = state.default_mode
         self.parent: ViewNode | None = None
         self.name = b""
         self.children: dict[bytes, ViewNode | None] = {}
@@ -76,6 +79,10 @@ class ViewNode:
     def is_folder(self) -> bool:
         """Whether it is a folder."""
         return stat.S_ISDIR(self.mode)
+
+    def mask_mode(self, mode: int, umask: int) -> int:
+        """Return the mode of a new entry in this folder. A default ACL takes the place of the umask; see acl(5)."""
+        return mode & ~(umask if self.default_mode is None else 0o777 & ~self.default_mode)
 
     def find_rights(self, *, is_root: bool) -> int:
         """What the caller may do with it; see `FileStatus.rights`."""
@@ -156,7 +163,7 @@ class PrivateContent:
         """About how many of its bytes were never written."""
         with self._open() as descriptor:
             status = os.fstat(descriptor)
-            is_sparse = status.st_size and os.lseek(descriptor, 0, os.SEEK_HOLE) < status.st_size
+            is_sparse = status.st_size and os.lseek(descriptor, 0, SEEK_HOLE) < status.st_size
         return status.st_size - status.st_blocks * 512 if is_sparse else 0
 
     def note_applied(self) -> None:

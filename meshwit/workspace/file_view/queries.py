@@ -55,6 +55,8 @@ class CallerProfile(msgspec.Struct, frozen=True):
         folder: free of symbolic links.
         proof: shows the caller that a reply comes from a device that was served.
         instruction_sets: of its processor, which its programs may rely on.
+        account_files: the contents that these files have on other devices; see `complete_account_files`.
+        ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
     """
 
     device: str
@@ -65,6 +67,8 @@ class CallerProfile(msgspec.Struct, frozen=True):
     variables: dict[bytes, bytes]
     proof: str = ""
     instruction_sets: frozenset[str] = frozenset()
+    account_files: dict[bytes, bytes] = {}
+    ports: frozenset[int] | None = None
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):

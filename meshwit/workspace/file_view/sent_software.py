@@ -32,6 +32,8 @@ from meshwit.workspace.paths import parents
 UNREAD_BYTES_MAX: Final = 4 * 10**6
 """A larger file is sent only if it was read, and not merely looked up."""
 _READ_BY_MOST: Final = (b"/etc/alternatives", b"/etc/group", b"/etc/localtime", b"/etc/nsswitch.conf", b"/etc/passwd")
+_ABOVE_MOUNTS: Final = (b"/run", b"/tmp")
+"""A worker may mount the sockets of its drivers in these folders."""
 
 
 class SoftwareSurvey:
@@ -83,7 +85,7 @@ class SoftwareSurvey:
         """The named programs, the places where a shell looks for them, and their libraries."""
         folders = [folder for folder in os.fsencode(variables.get("PATH", "")).split(b":") if os.path.isabs(folder)]
         library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
-        yield from map(os.path.realpath, (*_READ_BY_MOST, *folders))
+        yield from map(os.path.realpath, (*_READ_BY_MOST, *_ABOVE_MOUNTS, *folders))
         for name in map(os.fsencode, self._manifest.programs):
             found = next(filter(os.path.isfile, (join_path(folder, name) for folder in folders)), None)
             if found is not None:

@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting import waiting_threads
-from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS
+from meshwit.system.mounting.accounts import ACCOUNT_FILES
+from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS, WSL_DRIVERS
 from meshwit.system.mounting.fuse import OPENED_TO_EXECUTE, NodeAttributes, OpenedFile
 from meshwit.system.mounting.python_frames import PythonStack
 from meshwit.workspace.file_view.filesystem import ENTRY_S, ViewFilesystem
@@ -166,9 +167,13 @@ class TracingFilesystem(ViewFilesystem):
             traced.lookups.append(self._identify_program())
 
     def _note_device_path(self, node: ViewNode) -> None:
-        if self._trace.obstacle or node.origin.startswith(DRIVER_FOLDER):
+        if self._trace.obstacle or node.origin.startswith((DRIVER_FOLDER, WSL_DRIVERS)):
             return
         path = node.origin
+        if path in ACCOUNT_FILES:  # it is a completed copy of the caller's
+            traced = self._note_path(path, self._layer.source.status(path))
+            traced.is_read = traced.is_needed = True
+            return
         try:
             path = waiting_threads.read_path_argument(self.thread) if path in KERNEL_FOLDERS else path
         except OSError:
@@ -286,7 +291,8 @@ class TracingFilesystem(ViewFilesystem):
             self._note_write(traced, FirstWrite.APPENDED if flags & os.O_APPEND else FirstWrite.OPENED)
             if traced.status and not self._trace.obstacle:
                 with contextlib.suppress(OSError):
-                    traced.creation_mode = waiting_threads.read_creation_mode(self.thread)
+                    if node.parent and (mode := waiting_threads.read_creation_mode(self.thread)) is not None:
+                        traced.creation_mode = node.parent.mask_mode(mode, waiting_threads.read_umask(self.thread))
         elif access != os.O_RDONLY and not flags & os.O_TRUNC:
             traced.is_read |= not flags & os.O_APPEND or traced.writer != self._identify_program()
         reads = access != os.O_WRONLY and not flags & os.O_TRUNC

@@ -45,12 +45,14 @@ class LayerRules(NamedTuple):
         hidden: paths that are absent.
         exempt: a folder within the system's that tasks may change all the same.
         is_root: the caller is root, so that permissions do not show which folders are the system's.
+        withheld: those of the hidden paths that hold the caller's data, which a task must not replace.
     """
 
     mount_points: Mapping[bytes, bool]
     hidden: frozenset[bytes]
     exempt: bytes
     is_root: bool
+    withheld: frozenset[bytes] = frozenset()
 
 
 class WriteLayer:
@@ -84,6 +86,9 @@ class WriteLayer:
         self._contents, self._on_name = contents, on_name
         self._numbers = itertools.count(ROOT_NODE + 1)
         self._above_mounts = {parent for path in rules.mount_points for parent in parents(path)}
+        self._hidden_names: dict[bytes, list[bytes]] = {}
+        for folder, name in map(os.path.split, rules.hidden - rules.mount_points.keys()):
+            self._hidden_names.setdefault(folder, []).append(name)
         self._written: set[ViewNode] = set()
         self.root = ViewNode(ROOT_NODE, source.status(b"/") or _STAND_IN, b"/")
         self._unchanged = {b"/": self.root}
@@ -119,7 +124,7 @@ class WriteLayer:
             return None
         node = self._unchanged.get(path)
         if node is not None and node.is_folder and stat.S_ISDIR(status.mode):
-            node.status, node.disk = status, status.disk
+            node.status, node.disk, node.default_mode = status, status.disk, status.default_mode
             if node not in self.changed_folders:
                 node.mode, node.size, node.modified_ns = status.mode, status.size, status.modified_ns
         elif node is None or node.status is None or node.status.version != status.version:
@@ -154,6 +159,8 @@ class WriteLayer:
             found = self.source.names(path) if folder.is_system else self.record.list_names(path, thread)
             self.on_listing(folder, found)
             names = dict(zip(found.split(), [kind << 12 for kind in found.types], strict=True))
+            for name in self._hidden_names.get(path, ()):
+                names.pop(name, None)
             names |= {node.name: node.mode for node in self.held.values() if node.parent is folder}
         if folder.status is _STAND_IN:
             below = (*self._above_mounts, *self.rules.mount_points)
@@ -196,6 +203,8 @@ class WriteLayer:
         mode |= folder.mode & stat.S_ISGID if stat.S_ISDIR(mode) else 0
         state = FileStatus(mode, len(target), time.time_ns(), disk=folder.disk, target=target)
         node = ViewNode(next(self._numbers), state)
+        if node.is_folder:
+            node.default_mode = folder.default_mode
         if stat.S_ISREG(mode):
             self._add_content(node).create()
         self.attach(folder, name, node)

@@ -30,8 +30,9 @@ from meshwit.programs.view_runs import find_shell
 from meshwit.pycall.served_folder import stored_contents
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
+from meshwit.system.mounting.accounts import complete_account_files
 from meshwit.system.mounting.device_paths import list_instruction_sets
-from meshwit.system.mounting.local_services import find_listener
+from meshwit.system.mounting.local_services import find_listener, list_listeners
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
@@ -68,7 +69,13 @@ def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str]) -> 
         variables={os.fsencode(name): os.fsencode(text) for name, text in select_shared(variables).items()},
         proof=secret and derive_view_proof(secret),
         instruction_sets=list_instruction_sets(),
+        account_files=complete_account_files(),
+        ports=frozenset(list_listeners()),
     )
+
+
+def _describe_service(port: int) -> ViewFaultError:
+    return ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {port} of the caller's localhost")
 
 
 class _ServedJob:
@@ -94,6 +101,10 @@ class _ServedJob:
     def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
         if isinstance(query, ReportReads):
             self._advisor.note_task(query.files)
+            return ViewAnswer()
+        if isinstance(query, CheckPort):  # the caller's device is away
+            if self._caller.ports is None or query.port in self._caller.ports:
+                raise _describe_service(query.port)
             return ViewAnswer()
         if isinstance(query, DescribeCaller):
             answer = ViewAnswer(caller=self._caller)
@@ -126,9 +137,7 @@ class ServedViews:
         try:
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request.item, job, served, query)
-            if isinstance(query, CheckPort) and served.stand_in is not None:
-                raise ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {query.port} of localhost")
-            if isinstance(query, CheckPort):
+            if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
             answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
@@ -140,7 +149,7 @@ class ServedViews:
         """A job that keeps away from this device may mean a service of its workers."""
         is_meant = not query.listener or self._worker.host.find(self._me, step) is not None
         if is_meant and await asyncio.to_thread(find_listener, query.port) not in (0, query.listener):
-            raise ViewFaultError(ViewFaultKind.SERVICE, f"connected to port {query.port} of the caller's localhost")
+            raise _describe_service(query.port)
         return ViewAnswer()
 
     async def _open(self, job: RunningJob) -> _ServedJob | None:
