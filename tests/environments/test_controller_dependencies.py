@@ -35,4 +35,4 @@ def test_a_controller_gets_its_dependencies_without_an_index(tmp_path):
         home.run_ok("install", str(wheel), patience_s=300)
         installed = {each.name for each in other.folder.glob("venv/lib/*/*/*-info")}
         assert installed == {"scale-1.0.dist-info", "units-2.0.dist-info"}
-        assert not (other.folder / "cache/meshwit/environments").exists()
+        assert not (other.cache / "environments").exists()

@@ -81,7 +81,7 @@ def caller(lab, request):
 
 
 def built(device):
-    return set(device.folder.glob("cache/meshwit/environments/*/*.json"))
+    return set(device.cache.glob("environments/*/*.json"))
 
 
 MEASURE = """

@@ -80,7 +80,7 @@ def shown(process: subprocess.Popen[str]) -> Any:
 
 
 def sandboxes(device: Device) -> list[Path]:
-    return list(device.folder.glob("cache/meshwit/blobs/sandboxes/*"))
+    return list(device.cache.glob("blobs/sandboxes/*"))
 
 
 @pytest.mark.main_path

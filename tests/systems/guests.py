@@ -32,7 +32,7 @@ import json, pathlib
 from meshwit.bench.fingerprint import hardware
 from meshwit.system import SYSTEM
 
-[scores] = json.loads(pathlib.Path("cache/meshwit/bench/scores.json").read_bytes()).values()
+[scores] = json.loads(pathlib.Path("user/.cache/meshwit/bench/scores.json").read_bytes()).values()
 folder = SYSTEM.cache_folder() / "bench"
 folder.mkdir(parents=True, exist_ok=True)
 (folder / "scores.json").write_text(json.dumps({hardware().fingerprint: scores}))
