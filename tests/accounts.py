@@ -21,6 +21,8 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 FIRST_USER = 61_001
+SECOND_GROUP = 100
+"""Debian adds every user to this group, `users`."""
 
 COPIES = {"MESHWIT_FILE_VIEW": "off"}
 """The override for tests of copies, which all systems but Linux use."""
@@ -50,7 +52,7 @@ class Account:
     """
 
     user: int | None = None
-    groups: list[int] = dataclasses.field(default_factory=list)
+    groups: list[int] = dataclasses.field(default_factory=lambda: [SECOND_GROUP])
     shared: list[Path] = dataclasses.field(default_factory=list)
     hidden: list[Path | str] = dataclasses.field(default_factory=list)
     disabled: list[str] = dataclasses.field(default_factory=list)

@@ -30,6 +30,7 @@ from meshwit.workspace.file_view.queries import (
     ViewFaultError,
 )
 from meshwit.workspace.observations import TaskObservations
+from tests.accounts import NO_RECALL
 from tests.mesh.attack_harness import founded, joined, loopback, run, until  # noqa: F401
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="views need Linux")
@@ -77,6 +78,7 @@ def test_attack_private_files_are_not_served(tmp_path):
 
 @pytest.mark.long
 def test_a_run_that_needs_a_private_file_runs_at_home(both, desk):
+    both.variables |= NO_RECALL
     both("mkdir -p ~/.ssh; echo very-secret > ~/.ssh/id; echo hidden > ignored; echo ignored > .meshwitignore")
     for path in ("~/.ssh/id", "ignored", "$(find $MESHWIT_HOME -name '*key*' -type f | head -1)"):
         done = both(f'p={path}; each "sleep 0.3; cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.jobs.item_requests import await_item, await_job, await_output, list_items
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell, separate_hosts
@@ -19,7 +20,7 @@ WAIT = "gate=$(echo {gates}%$1 | tr % '\\057'); until [ -e $gate ]; do sleep 0.1
 
 @pytest.fixture(scope="module")
 def mesh():
-    with separate_hosts(2, "--slots", "1") as made:
+    with separate_hosts(2, "--slots", "1", variables=NO_RECALL) as made:
         yield made
 
 

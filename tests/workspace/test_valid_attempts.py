@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, with_copies, with_view_and_copies
+from tests.accounts import COPIES, SECOND_GROUP, with_copies, with_view_and_copies
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
@@ -219,7 +219,8 @@ def test_a_log_that_runs_read_is_complete(shell, log):
 @long
 @pytest.mark.parametrize("action", ["os.link(big, '../archive/big')", "os.rename(big, '../archive/big')"])
 def test_a_file_that_leaves_the_copy_has_its_content(tmp_path, action):
-    shell = make_shell(tmp_path, variables=COPIES)
+    (temporary := tmp_path / "tmp").mkdir()  # links and renames need the copy on the same mount
+    shell = make_shell(tmp_path, variables=COPIES | {"TMPDIR": str(temporary)})
     script(shell, f"big = 'b' + 'ig'\nif not os.path.exists('../archive/big'): {action}\ntime.sleep(600)")
     process = shell.start("mkdir ../archive; seq 6000000 | tee ../expected > big; exec each python3 s.py ::: 1")
     archived = shell.folder.parent / "archive/big"
@@ -270,19 +271,20 @@ def test_a_scratch_name_works_in_parallel(shell, ending):
 
 
 @long
-def test_moves_links_and_attributes_match_shell(shell, monkeypatch):
-    monkeypatch.setattr(shell.account, "groups", [34])
+def test_moves_links_and_attributes_match_shell(shell):
+    group = SECOND_GROUP if os.geteuid() == 0 else [os.getegid(), *os.getgroups()][-1]
     shell(f"{SIX}; mkdir o; truncate -s 40M 1.txt")
     if os.geteuid() == 0:
         for name in ("1.txt", "2.txt"):
             os.chown(shell.folder / name, 12, 34)
     os.setxattr(shell.folder / "2.txt", "user.tag", b"kept")
     before = [(shell.folder / f"{n}.txt").stat() for n in (1, 2)]
-    shell("each mv {} o/ ::: 1.txt 2.txt; each ln {} o/ ::: 3.txt; each chgrp 34 ::: 4.txt; each chmod 600 ::: 5.txt")
+    shell("each mv {} o/ ::: 1.txt 2.txt; each ln {} o/ ::: 3.txt")
+    shell(f"each chgrp {group} ::: 4.txt; each chmod 600 ::: 5.txt")
     after = [(shell.folder / f"o/{n}.txt").stat() for n in (1, 2)]
     assert [(s.st_ino, s.st_uid, s.st_blocks) for s in after] == [(s.st_ino, s.st_uid, s.st_blocks) for s in before]
     assert os.getxattr(shell.folder / "o/2.txt", "user.tag") == b"kept"
-    assert shell("stat -c %h 3.txt; stat -c %g 4.txt; stat -c %a 5.txt").stdout.split() == ["2", "34", "600"]
+    assert shell("stat -c %h 3.txt; stat -c %g 4.txt; stat -c %a 5.txt").stdout.split() == ["2", str(group), "600"]
 
 
 @long
