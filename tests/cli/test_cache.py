@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -32,7 +33,6 @@ from tests.portability import IS_WINE
 def blobs(tmp_path, monkeypatch) -> BlobStore:
     for variable, name in (("MESHWIT_CACHE", "cache"), ("MESHWIT_HOME", "home"), ("XDG_CONFIG_HOME", "config")):
         monkeypatch.setenv(variable, str(tmp_path / name))
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     return BlobStore(blob_store.user_folder())
 
 
@@ -60,6 +60,7 @@ def prune(*, everything: bool = True) -> None:
 
 
 def test_show_limit_and_prune(cli, blobs):
+    cli = partial(cli, env={"MESHWIT_HOME": os.environ["MESHWIT_HOME"]})  # the usual one has journals of other tests
     old, recent = put(blobs, 1), put(blobs, 0)
     assert cli("cache", "limit", "20M").returncode == 0
     assert "2.0 kB of 20.0 MB" in cli("cache").stdout

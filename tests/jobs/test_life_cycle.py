@@ -115,5 +115,7 @@ def test_results_match_undisturbed_run(mesh, kind_named, name, event):
     if kind.has_files:
         mesh.wait_for_delivery(job)
         assert read_files(shell.folder) == kind.inputs | kind.outputs
+        shell(f"meshwit undo {job}")
+        assert read_files(shell.folder) == kind.inputs
     else:
         assert kind.fetch(shell, job) == kind.outputs

@@ -29,6 +29,7 @@ from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry, Store
 from tests.mesh.devices import wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell
+from tests.workspace.disk_images import mounted
 from tests.workspace.killed_commit import Change, kill_during, read_tree
 
 pytestmark = pytest.mark.skipif(not hasattr(os, "fork") or not shutil.which("bash"), reason="needs fork and bash")
@@ -43,17 +44,6 @@ def _own_journals(tmp_path, monkeypatch):
 @pytest.fixture
 def shell(tmp_path):
     return Shell(tmp_path / "work")
-
-
-@contextlib.contextmanager
-def mounted(folder, *arguments):
-    require_netlab()
-    folder.mkdir()
-    command(*arguments, str(folder))
-    try:
-        yield folder
-    finally:
-        command("umount", "--lazy", str(folder))
 
 
 @pytest.fixture
@@ -86,15 +76,15 @@ def kill_at_random(folder, kills, prepare=lambda chance: None, apply=Change.appl
         (folder.parent / "filler").unlink(missing_ok=True)
         change = Change(seed, folder)
         prepare(chance)
-        was_killed = kill_during(lambda change=change: apply(change), chance.randint(1, 110)) is None
-        kill_during(recover, chance.randint(1, 40))  # recovery can be interrupted too
+        was_killed = kill_during(lambda change=change: apply(change), chance.randint(1, 180)) is None
+        kill_during(recover, chance.randint(1, 80))  # recovery can be interrupted too
         recover()
         tree = read_tree(folder)
         assert tree in (change.before, change.after), seed
         outcomes["applied" if tree == change.after else "not applied"] += was_killed
         if tree == change.after:
             (folder.parent / "filler").unlink(missing_ok=True)
-            kill_during(undo_all, chance.randint(1, 60))
+            kill_during(undo_all, chance.randint(1, 120))
             recover()
             undo_all()
             assert read_tree(folder) == change.before | {"joblog": change.after["joblog"]}, seed
