@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshwit.system.inherited_modes import inherit_mode
-from meshwit.system.rewritten_files import replace_on_macos, replace_on_windows, replace_rewritten
+from meshwit.system.disks.inherited_modes import inherit_mode
+from meshwit.system.disks.rewritten_files import replace_on_macos, replace_on_windows, replace_rewritten
 from tests.accounts import with_view_and_copies
 from tests.file_view.user_hosts import desk_of
 from tests.workspace.disk_images import mounted
@@ -36,7 +36,7 @@ def test_a_share_whose_files_all_belong_to_root(desk):
         shell(f"printf '2\\n1\\n' > a; echo old > b; echo '{script}' > write.wit")
         shell("touch -d 2020-01-01 a || chmod 600 a", code=1)
         before = shell.files()
-        shell("each --title sorting 'mkdir new; sort {} > new/out; echo new > b' ::: a")
+        shell("each --title sorting 'mkdir new; sort {} > new/out; echo new > c; mv c b' ::: a")
         assert shell("cat new/out b; meshwit run write.wit >&2; cat copy b").stdout == "1\n2\nnew\n2\n1\nscript"
         shell("meshwit undo Write && meshwit undo sorting && rm -r .meshwit-undo")
         assert shell.files() == before

@@ -51,7 +51,7 @@ from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.system import SYSTEM
-from meshwit.system.mount_points import find_mount_point
+from meshwit.system.disks.mount_points import find_mount_point
 from meshwit.workspace.paths import remove_tree
 
 TICK_S: Final = 0.5

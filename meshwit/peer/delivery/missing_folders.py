@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from meshwit.model.delivery import DeliveryTerms
-from meshwit.system.mount_points import is_mounted
+from meshwit.system.disks.mount_points import is_mounted
 from meshwit.workspace.paths import display_path
 
 

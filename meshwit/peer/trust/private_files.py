@@ -10,8 +10,8 @@ from typing import Final
 from meshwit.files.atomic_write import write_private
 from meshwit.peer.trust.errors import TrustError
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_replacement import replace_file
-from meshwit.system.file_sync import sync_paths
 from meshwit.system.full_disk import full_disk, is_full
 
 FILE_BYTES_MAX: Final = 64 * 1024 * 1024

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
-from meshwit.system.mount_points import find_mount_point, is_mounted
+from meshwit.system.disks.mount_points import find_mount_point, is_mounted
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
 from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, PathState
 from meshwit.workspace.ahead.manifest import OMITTED_FOLDER

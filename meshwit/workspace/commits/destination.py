@@ -19,6 +19,7 @@ from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.file_leases import is_open_for_writing
+from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.journal import FolderJournal, note_job_log
 from meshwit.workspace.commits.transaction_plan import TransactionPlan
@@ -306,7 +307,7 @@ def _check_observations(attempt: Attempt) -> Discard | None:
 
 def _find_version(path: bytes) -> FileStatus | None:
     try:
-        found = os.lstat(path)
+        found = read_current_status(path)
     except (OSError, ValueError):
         return None
     return FileStatus(found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, inode=found.st_ino)

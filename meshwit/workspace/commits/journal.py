@@ -28,9 +28,9 @@ from typing import BinaryIO, Final
 import msgspec
 
 from meshwit.files.atomic_write import open_atomically
+from meshwit.system.disks.file_sync import sync_paths
+from meshwit.system.disks.mount_points import find_mount_point, is_mounted
 from meshwit.system.file_replacement import remove_file
-from meshwit.system.file_sync import sync_paths
-from meshwit.system.mount_points import find_mount_point, is_mounted
 from meshwit.workspace.commits.journal_file import UNFINISHED_PHASES, JournalFile, JournalRecord, Phase
 from meshwit.workspace.commits.journal_folders import hold_lock, journal_lock_path, journal_path, list_undo_folders
 from meshwit.workspace.commits.sync_groups import GroupMarker, SyncGroup, list_markers

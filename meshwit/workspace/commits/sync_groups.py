@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_replacement import remove_file
-from meshwit.system.file_sync import sync_paths
 
 SYNC_AFTER_S: Final = 1.0
 """A power cut can cost the new files of this period. A shorter one makes quick runs wait for the disk more often."""

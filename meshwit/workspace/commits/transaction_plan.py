@@ -12,8 +12,8 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
+from meshwit.system.disks.inherited_modes import inherit_mode, read_default_mode
 from meshwit.system.file_copies import copy_ownership, ignore_refusal
-from meshwit.system.inherited_modes import inherit_mode, read_default_mode
 from meshwit.workspace.commits.journal import FolderJournal
 from meshwit.workspace.commits.transactions import (
     INHERITED_MODE,

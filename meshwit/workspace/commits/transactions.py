@@ -28,9 +28,9 @@ import msgspec
 
 from meshwit.files.atomic_write import rename_to_new
 from meshwit.system import SYSTEM
+from meshwit.system.disks.rewritten_files import replace_rewritten
 from meshwit.system.file_copies import ignore_refusal
 from meshwit.system.file_replacement import replace_file
-from meshwit.system.rewritten_files import replace_rewritten
 from meshwit.workspace.paths import display_path, fold_name, have_same_start, status_of
 
 INHERITED_MODE: Final = -1

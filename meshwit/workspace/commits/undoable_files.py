@@ -15,8 +15,8 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_copies import copy_mode
-from meshwit.system.file_sync import sync_paths
 from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.journal import FolderJournal, recover
 from meshwit.workspace.commits.journal_folders import lock_path

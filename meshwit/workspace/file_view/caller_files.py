@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system.inherited_modes import DEFAULT_ACL, read_default_mode
+from meshwit.system.disks.inherited_modes import DEFAULT_ACL, read_default_mode
 from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.folder_listing import is_internal_name
