@@ -41,6 +41,7 @@ def test_a_job_waits_for_its_renamed_folder(mesh, ignored, state):
     assert "waits for its folder" in mesh.laptop.run("resume" if ignored else "result", job).stderr
     assert mesh.laptop.job(job)["state"] == state
     renamed.rename(shell.folder)
+    mesh.wait(job, lambda view: not view["note"])
     mesh.wait_for_delivery(job)
     assert shell("cat *.up").stdout == "A\nB\n"
 

@@ -26,9 +26,10 @@ from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.validation import Attempt, DiscardReason
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry, StoredContent, describe_status
+from tests.accounts import FIRST_USER
 from tests.mesh.devices import wait_for
 from tests.netlab import command, require_netlab
-from tests.programs.hosts import Shell
+from tests.programs.hosts import Shell, permanent_folder
 from tests.workspace.disk_images import mounted
 from tests.workspace.killed_commit import Change, kill_during, read_tree
 
@@ -54,7 +55,12 @@ def exfat(tmp_path):
     with (image := tmp_path / "card.img").open("wb") as file:
         file.truncate(64 << 20)
     command("mkfs.exfat", str(image))
-    with mounted(tmp_path / "card", "mount", "-t", "exfat-fuse", "-o", "loop", str(image)) as folder:
+    # Other users get `tmp_path` through an id-mapped mount, which cannot include FUSE.
+    options = f"loop,uid={FIRST_USER},gid={FIRST_USER}"
+    with (
+        permanent_folder() as base,
+        mounted(base / "card", "mount", "-t", "exfat-fuse", "-o", options, image) as folder,
+    ):
         yield folder
 
 

@@ -31,7 +31,7 @@ from meshwit.system import SYSTEM
 from meshwit.system.disks.rewritten_files import replace_rewritten
 from meshwit.system.file_copies import ignore_refusal
 from meshwit.system.file_replacement import replace_file
-from meshwit.workspace.paths import display_path, fold_name, have_same_start, status_of
+from meshwit.workspace.paths import display_path, fold_name, status_of
 
 INHERITED_MODE: Final = -1
 """Leaves the mode as the system has set it."""
@@ -307,7 +307,7 @@ class TransactionSteps:
             end.seek(addition.size)
             if is_ours and staged.exists():
                 with staged.open("rb") as intended:
-                    is_ours = have_same_start(end, intended, added)
+                    is_ours = _is_part_of(end, intended)
             elif is_ours:
                 is_ours = added == addition.added and checksum_of(end) == addition.checksum
         if is_ours:
@@ -342,6 +342,15 @@ class TransactionSteps:
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)
+
+
+def _is_part_of(found: BinaryIO, intended: BinaryIO) -> bool:
+    """Whether the rest of a file is an interrupted copy of another. Blocks that a power cut has lost read as nulls."""
+    while chunk := found.read(1 << 20):
+        expected = intended.read(len(chunk))
+        if chunk != expected and any(byte not in (0, right) for byte, right in itertools.zip_longest(chunk, expected)):
+            return False
+    return True
 
 
 def _rename(source: Path, target: Path) -> None:
