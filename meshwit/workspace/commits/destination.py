@@ -206,6 +206,7 @@ class Destination:
                 for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
                     with _naming_errors(file.path):
                         plan.stage(file, self._store)
+                plan.check_spellings()
                 journal.sync_ahead(plan.transaction, always=self.syncs_at_once)
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):

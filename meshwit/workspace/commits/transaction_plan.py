@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import time
 import zlib
@@ -170,6 +171,19 @@ class TransactionPlan:
                 file.chmod(change.mode)
         status = file.lstat()
         self.transaction.placed.append(Placed(path, spare, status.st_size, status.st_mtime_ns, checksum, is_rewritten))
+
+    def check_spellings(self) -> None:
+        """After `stage`: raise FileExistsError if two new files differ only in case, on a disk that ignores it.
+
+        Placing them would show that too. But FUSE would then remember both names, and mislead the repeat in place.
+        """
+        seen: set[bytes] = set()
+        for staged in self.staged:
+            if staged.path.lower() in seen:
+                spare = self._folder / os.fsdecode(staged.spare)
+                if os.path.lexists(spare.with_name(spare.name.upper())):
+                    raise FileExistsError(errno.EEXIST, f"{display_path(staged.path)} exists")
+            seen.add(staged.path.lower())
 
     def _set_time(self, file: Path, change: PathEntry, replaced: PathEntry) -> None:
         modified_ns = self._time_of(change)
