@@ -72,7 +72,7 @@ def test_peer_survives_a_failed_install_and_a_later_start_of_the_service(device)
     (device.folder / "broken").unlink()
 
     assert device.popen(["systemctl", "--user", "restart"], env=device.environment).wait() == 0
-    wait_for(lambda: "already running" in (device.folder / "journal").read_text(), "the service finds the peer")
+    wait_for(lambda: "takes its place" in (device.folder / "journal").read_text(), "the service finds the peer")
     assert device.peer.poll() is None
     device.kill()
     wait_for(lambda: is_service_the_only_peer(device), "the service takes over")

@@ -136,8 +136,12 @@ def _mitsuba() -> Any:
     try:
         mi = importlib.import_module("mitsuba")
         drjit = importlib.import_module("drjit")
-    except ImportError as error:
+    except ModuleNotFoundError as error:
         raise RuntimeError(f"mitsuba failed to load ({error}): {install_command('render')}") from error
+    except Exception as error:
+        # If the system lacks a library, Dr.Jit fails again while it handles the error that names the library.
+        cause = error.__context__ if isinstance(error.__context__, ImportError) else error
+        raise RuntimeError(f"mitsuba is installed, but failed to load: {cause}") from error
     mi.set_variant(VARIANT)
     mi.set_log_level(mi.LogLevel.Error)
     drjit.set_thread_count(1)

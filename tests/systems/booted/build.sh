@@ -10,7 +10,7 @@ set -euo pipefail
 SUITE=bookworm
 PYTHON_VERSION=3.11 # that of the suite
 PACKAGES=linux-image-amd64,systemd-sysv,udev,libpam-systemd,dbus-user-session,polkitd,apparmor,openssh-server
-PACKAGES+=,iproute2,procps,e2fsprogs,python3-venv,samba,cifs-utils,xz-utils,quota
+PACKAGES+=,iproute2,procps,e2fsprogs,python3-venv,samba,cifs-utils,xz-utils,quota,libatomic1
 
 fail() { echo "build.sh: $*" >&2; exit 2; }
 step() { echo "build.sh: $*" >&2; }

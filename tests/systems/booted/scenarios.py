@@ -22,7 +22,7 @@ from tests.mesh.devices import ROOT
 from tests.netlab import Netlab
 from tests.systems.booted.computers import PATIENCE_S, Machine, NativeShell, Shell, finish
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.rare("a machine that qemu boots")
 
 FILM_OPTIONS = "" if os.environ.get("MESHWIT_TEST_FULL_FILM") else "--frames 12 --width 128 --height 72"
 SHARE = """
@@ -70,7 +70,7 @@ def read_checksums(shell: Shell, folder: str) -> dict[str, str]:
 
 def read_frames(video: Path) -> np.ndarray:
     with av.open(video) as container:
-        return np.array([frame.to_ndarray(format="rgb24") for frame in container.decode(video=0)], dtype=np.int16)
+        return np.array([frame.to_ndarray(format="rgb24") for frame in container.decode(video=0)])
 
 
 @contextlib.contextmanager
@@ -165,16 +165,13 @@ def test_readme_film(machine, native):
             wait_until(lambda: job.poll() is not None or count_frames().get("booted"), "the machine renders a frame")
         finish(job)
     counts = count_frames()
+    print("frames by device:", counts)
     native.run(f"{render} --here --out expected")
 
     frames = read_frames(native.home / "film" / "film.mp4")
     expected = read_frames(native.home / "film" / "expected" / "film.mp4")
     assert counts["booted"] and counts["native"]
-    assert frames.shape == expected.shape
-    errors = np.abs(frames - expected).mean(axis=(1, 2, 3))
-    motion = np.abs(np.diff(expected, axis=0)).mean(axis=(1, 2, 3))
-    print(f"frames by device: {counts}; largest mean error: {errors.max()}; least motion: {motion.min()}")
-    assert errors.max() == 0
+    assert np.array_equal(frames, expected)
 
 
 def test_readme_each(machine, native):

@@ -1,0 +1,19 @@
+"""A renderer that cannot load says why."""
+
+import subprocess
+import sys
+
+MITSUBA = """
+try:
+    raise ImportError("libatomic.so.1: cannot open shared object file")
+except ImportError:
+    undefined_name
+"""
+"""This stand-in fails as Dr.Jit does on a minimal Debian."""
+
+
+def test_missing_system_library_is_named(tmp_path):
+    (tmp_path / "mitsuba.py").write_text(MITSUBA)
+    command = [sys.executable, "-c", "from meshwit.plugins.renderer import scene; scene.probe()"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "libatomic.so.1" in done.stderr.splitlines()[-1]
