@@ -42,19 +42,21 @@ runtime_file.write(folder, runtime_file.RuntimeFile(1, "", record.pid))
 @pytest.fixture
 def device(tmp_path):
     with devices(1, tmp_path) as (_, [device]):
-        (device.folder / "systemctl").write_text(SYSTEMCTL)
-        (device.folder / "systemctl").chmod(0o755)
-        path = f"{device.folder}:{os.environ['PATH']}"
-        device.variables |= {"HOME": str(device.folder), "XDG_CONFIG_HOME": "", "PATH": path}
+        (device.user_home / "systemctl").write_text(SYSTEMCTL)
+        (device.user_home / "systemctl").chmod(0o755)
+        path = f"{device.user_home}:{device.environment['PATH']}"
+        device.variables["PATH"] = path
         yield device
 
 
 def is_service_the_only_peer(device: Device) -> bool:
     running = [runtime.pid for _, runtime in runtime_file.list_running(device.home)]
-    return running == [int((device.folder / "pid").read_text())] and len(runtime_file.profile_folders(device.home)) == 1
+    service = int((device.user_home / "pid").read_text())
+    return running == [service] and len(runtime_file.profile_folders(device.home)) == 1
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 @pytest.mark.parametrize("options", [(), ("--name", "renamed")], ids=["same", "renamed"])
 def test_service_replaces_the_running_peer(device, options):
     before = json.loads(device.run_ok("up", "--background", "--new", "--json"))["mesh"]["me"]
@@ -67,12 +69,12 @@ def test_service_replaces_the_running_peer(device, options):
 def test_peer_survives_a_failed_install_and_a_later_start_of_the_service(device):
     device.up("--new")
     device.wait_until_up()
-    (device.folder / "broken").touch()
+    (device.user_home / "broken").touch()
     assert device.run("service", "install").returncode == 1
-    (device.folder / "broken").unlink()
+    (device.user_home / "broken").unlink()
 
     assert device.popen(["systemctl", "--user", "restart"], env=device.environment).wait() == 0
-    wait_for(lambda: "takes its place" in (device.folder / "journal").read_text(), "the service finds the peer")
+    wait_for(lambda: "takes its place" in (device.user_home / "journal").read_text(), "the service finds the peer")
     assert device.peer.poll() is None
     device.kill()
     wait_for(lambda: is_service_the_only_peer(device), "the service takes over")

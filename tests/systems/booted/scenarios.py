@@ -281,7 +281,7 @@ def test_power_cut_leaves_whole_runs_and_undo_restores_all(machine):
     # A peer recovers the folder as it starts. If the service is installed, it is starting already.
     user.run("""
         systemctl --user -q is-enabled meshwit || meshwit up --background
-        until meshwit peers; do sleep 10; done
+        until meshwit peers; do sleep 30; done
     """)
     names = read_checksums(user, "cut")
     applied = sum(name.endswith(".gz") for name in names)
