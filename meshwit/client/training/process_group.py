@@ -139,8 +139,7 @@ class _Attempt:
                 self._report(f"{member.name} is left out: it {reason}")
         towards = next((each.address.rpartition(":")[0].strip("[]") for each in devices if not each.me), "127.0.0.1")
         surveys = {each.name: self._executor_on(each).submit(survey, towards, self._script.modules) for each in devices}
-        while waiting := [call for one in self._online_peers() if (call := surveys.get(one.name)) and not call.done()]:
-            wait(waiting, CHECK_S)
+        self._await_surveys(surveys, {each.name for each in online})
         for name, future in surveys.items():
             if not future.done() or future.exception():
                 devices = [each for each in devices if each.name != name]
@@ -154,6 +153,23 @@ class _Attempt:
         places = places[: self._wanted.processes or (None if self._wanted.options.gpus else len(devices))]
         chosen = sorted((each for each in devices if each.name in places), key=lambda each: not each.me)
         return [_Member(each, surveys[each.name].result(), places.count(each.name)) for each in chosen]
+
+    def _await_surveys(self, surveys: dict[str, Future[Endpoint]], known: set[str]) -> None:
+        """Wait until each surveyed device has answered or gone offline.
+
+        A cluster peer that arrives meanwhile gets an empty call. If it left without any work, its cluster would start
+        no further peer for this job, and the training would wait forever.
+        """
+        while True:
+            online = self._online_peers()
+            waiting = [call for device in online if (call := surveys.get(device.name)) and not call.done()]
+            if not waiting:
+                return
+            for device in online:
+                if device.name not in known and "cluster" in device.capabilities:
+                    known.add(device.name)
+                    self._executor_on(device).submit(int)
+            wait(waiting, CHECK_S)
 
     def run(self, members: Sequence[_Member], logs: Path, restart: int) -> set[str]:
         """Run the group; returns the devices that were lost. Raises TrainingError."""
