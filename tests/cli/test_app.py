@@ -127,6 +127,7 @@ def test_bash_completes_commands_after_the_installation(tmp_path):
         ),
     ],
 )
+@pytest.mark.sample(1)
 def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, expected):
     about = tmp_path / "site" / "broken-1.0.dist-info"
     about.mkdir(parents=True)

@@ -65,6 +65,7 @@ def test_the_add_on_renders_the_open_scene(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="Flatpak is for Linux")
+@pytest.mark.long
 def test_the_add_on_in_a_flatpak_starts_meshwit_on_the_host(tmp_path):
     """A real Blender, behind scripts that imitate Flatpak's commands."""
     program = installed_blenders()[0]

@@ -324,6 +324,7 @@ def test_ctrl_c_leaves_no_process_or_lock(pair, work):
     lock.release()
 
 
+@pytest.mark.long
 def test_waits_for_jobs_led_for_others(tmp_path, installed):
     """A second command asks the peer of the first one, which must not end before both jobs have."""
     alone = Device(tmp_path / "alone", "alone", installed)

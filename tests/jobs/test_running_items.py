@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import json
+import socket
 import sys
 
 import pytest
@@ -14,8 +17,11 @@ from tests.programs.hosts import Shell, separate_hosts
 
 pytestmark = pytest.mark.long
 STEERABLE = ["requeue", "skip"]
-WAIT = "gate=$(echo {gates}%$1 | tr % '\\057'); until [ -e $gate ]; do sleep 0.1; done"
-"""The path is spelled with %, because a program that names one outside its folder stays on the caller's device."""
+WAIT = "until grep -q @{gates}-$1$ $(echo %proc%net%unix | tr % '\\057'); do sleep 0.1; done"
+"""A gate is open while an abstract socket has its name. A file would make a view repeat the run that found it absent.
+
+The path is spelled with %, because a program that names one outside its folder stays on the caller's device.
+"""
 
 
 @pytest.fixture(scope="module")
@@ -27,19 +33,23 @@ def mesh():
 class Scene:
     """A folder on the first device. Its `./work N` waits until the gate N is open."""
 
-    def __init__(self, mesh, name):
+    def __init__(self, mesh, name, sockets):
         work, (self.home, self.other) = mesh
         self.shell, self.gates = Shell(work / name, self.home), work.parent / f"gates-{name}"
         self.gates.mkdir()
+        self._open_gates = set()
+        self._sockets = sockets
 
     def program(self, before, after):
         file = self.shell.folder / "work"
-        file.write_text(f"#!/bin/sh\n{before}\n{WAIT.format(gates=str(self.gates).replace('/', '%'))}\n{after}\n")
+        file.write_text(f"#!/bin/sh\n{before}\n{WAIT.format(gates=self.gates.name)}\n{after}\n")
         file.chmod(0o755)
 
     def open(self, *gates):
-        for gate in gates:
-            (self.gates / gate).touch()
+        for gate, device in itertools.product(set(gates) - self._open_gates, (self.home, self.other)):
+            with device.host.entered():
+                self._sockets.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0{self.gates.name}-{gate}")
+        self._open_gates.update(gates)
 
     def start(self, line):
         return self.shell.start(f"{line} > {self.gates}.out")
@@ -50,7 +60,8 @@ class Scene:
 
     def requeue(self, job, number):
         def others_rest():  # a busy device would hand the item back
-            return [item["state"] for item in list_items(self.other, job).values()].count("running") == 1
+            others = (item for item in list_items(self.other, job).values() if item["number"] != number)
+            return all(item["state"] in ("done", "failed", "skipped") for item in others)
 
         first = await_item(self.other, job, number, actions=STEERABLE)["device"]
         wait_for(others_rest, "the other device is idle")
@@ -58,9 +69,16 @@ class Scene:
         await_item(self.other, job, number, state="running", device={"d0": "d1", "d1": "d0"}[first])
 
 
+@pytest.fixture(scope="module")
+def sockets():
+    """Gates stay open after their test, so that the runs of a failed one end."""
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
 @pytest.fixture
-def scene(mesh, tmp_path):
-    yield (made := Scene(mesh, tmp_path.name))
+def scene(mesh, tmp_path, sockets):
+    yield (made := Scene(mesh, tmp_path.name, sockets))
     made.open("a", "b", "c", "never", "slow")
 
 

@@ -34,6 +34,7 @@ def ended(device: Device) -> int:
     return device.peer.returncode
 
 
+@pytest.mark.long
 def test_mistyped_code_retries_and_interrupt_leaves_cleanly(tmp_path):
     """The place at the door stays, with its words. Whoever stops shows the mesh as it was, not as if all had gone."""
     with devices(2, tmp_path) as (_, (first, second)):
@@ -109,6 +110,7 @@ def test_leave_offline_and_rejoin_after_expulsion(tmp_path):
         assert second.peers()["d1"]["id"] != before
 
 
+@pytest.mark.long
 def test_port_conflict_leaves_nothing_behind(tmp_path):
     """Or the next try, with another port, would be told that this device is in a mesh already."""
     with devices(1, tmp_path) as (lab, (first,)):

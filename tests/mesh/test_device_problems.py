@@ -49,6 +49,7 @@ def notices(device: Device) -> str:
     return device.run("peers").stderr
 
 
+@pytest.mark.long
 def test_transfer_survives_mtu_black_hole(mesh, tmp_path):
     lab, first, second = mesh
     content = os.urandom(300_000)
@@ -81,6 +82,7 @@ def test_kept_result_survives_cache_clearing(mesh, tmp_path):
     assert [each.read_bytes() == content for each in (tmp_path / "after").iterdir()] == [True]
 
 
+@pytest.mark.long
 def test_live_member_without_link_is_reported(mesh):
     lab, first, second = mesh
     lab.drop_tcp(second.host.index)

@@ -70,6 +70,7 @@ def test_killed_peer_rejoins_from_new_address(mesh):
     wait_for(is_found, "it is known where it is", victim)
 
 
+@pytest.mark.long
 def test_frozen_peer_is_dead_until_resumed(mesh):
     lab, (first, victim, *others, _) = mesh
     lab.freeze(victim.peer.pid)

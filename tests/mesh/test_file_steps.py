@@ -69,7 +69,7 @@ def test_file_steps_are_not_repeated(tmp_path, monkeypatch):
                 device.stop()
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 2], ids=["alone", "with a standby"])
 def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, count):
     """It writes the same once more: what it had read for that is on record."""

@@ -125,6 +125,7 @@ def test_failed_job_asks_before_repeating_side_effects(studio, tmp_path, call):
     assert ItemLog(notes).began()[SENT] == 1
 
 
+@pytest.mark.long
 def test_job_resumes_when_file_device_returns(studio, tmp_path):
     notes, gate = ItemLog(tmp_path / "notes"), tmp_path / "gate"
     (tmp_path / "letter.txt").write_text("dear all")
@@ -144,6 +145,7 @@ def test_job_resumes_when_file_device_returns(studio, tmp_path):
     assert json.loads(leader.run_ok("result", job, "--json"))["variables"]["text"] == "dear all"
 
 
+@pytest.mark.long
 def test_failed_job_resumes_elsewhere_unless_it_uses_files(studio, tmp_path):
     leader, script = studio.sites[0], tmp_path / "job.wit"
 

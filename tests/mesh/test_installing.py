@@ -120,6 +120,8 @@ def test_job_right_after_install_uses_mesh(tmp_path: Path) -> None:
         assert "Main  completed" in made[1].run_ok("jobs")
 
 
+@pytest.mark.long
+@pytest.mark.main_path
 def test_requests_retry_during_peer_restart(tmp_path: Path) -> None:
     require_netlab()
     with devices(1, tmp_path) as (_, made):

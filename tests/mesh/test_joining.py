@@ -57,6 +57,7 @@ def test_simultaneous_open_meshes_merge(tmp_path):
         assert "OPEN" in made[0].read_log()
 
 
+@pytest.mark.long
 def test_second_local_peer_joins_automatically(tmp_path):
     with devices(1, tmp_path) as (lab, (first,)):
         first.up()
@@ -72,6 +73,7 @@ def test_second_local_peer_joins_automatically(tmp_path):
             other.stop()
 
 
+@pytest.mark.long
 def test_join_by_address_without_multicast(tmp_path):
     with devices(2, tmp_path) as (lab, (first, second)):
         lab.block_multicast(0)

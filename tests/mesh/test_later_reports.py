@@ -51,6 +51,7 @@ def device(shared_device, tmp_path, monkeypatch):
             shared_device.run("cancel", job["id"])
 
 
+@pytest.mark.long
 def test_missing_files_are_reported_until_present(device, tmp_path):
     (tmp_path / "work" / "here.txt").write_text("here")
     (tmp_path / "work" / "skips.wit").write_text(SKIPS)
@@ -241,6 +242,7 @@ def test_overridden_property_is_reported(device):
     assert "is gone" not in said[0] and "room=attic is gone" in said[1]
 
 
+@pytest.mark.long
 def test_peer_folder_does_not_shadow_libraries(device, tmp_path):
     work = tmp_path / "work"
     device.run_ok("down")
@@ -254,6 +256,7 @@ def test_peer_folder_does_not_shadow_libraries(device, tmp_path):
         device.run_ok("down")
 
 
+@pytest.mark.long
 def test_paused_run_of_same_script_is_reported(device, tmp_path):
     (tmp_path / "work" / "wait.wit").write_text("Job:Main(Int:ms) { Pause(ms); }")
     old = device.run_ok("run", "wait.wit", "--ms", "600000", "--detach").strip()
@@ -273,7 +276,7 @@ PAINTS = """Job:Main(Int:height)
 }"""
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("later", "restarts", "stays"),
     [
@@ -318,7 +321,7 @@ GATHERS = """Job:Main()
 }"""
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize("edited", [[], ["a.txt", "new.txt"]])
 def test_interrupted_job_lists_changed_inputs(device, tmp_path, edited):
     work = tmp_path / "work"
@@ -359,6 +362,7 @@ def test_end_without_standby_is_unconfirmed(tmp_path):
             there.stop()
 
 
+@pytest.mark.long
 def test_resumed_job_log_has_wall_clock_times(device, tmp_path):
     (tmp_path / "work" / "late.wit").write_text('Job:Main() { Trace(Files.ReadText("late.txt")); }')
     assert device.run("run", "late.wit").returncode

@@ -62,6 +62,7 @@ def test_job_keeps_versions_across_leader_upgrade(tmp_path: Path):
                 site.stop()
 
 
+@pytest.mark.long
 def test_newer_device_is_excluded_but_can_take_over(
     tmp_path: Path,
 ):

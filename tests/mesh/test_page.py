@@ -105,6 +105,7 @@ def test_job_controls(sites, browser, tmp_path):
     painting.allow(COUNT)
 
 
+@pytest.mark.long
 def test_images_appear_in_place_across_takeover(sites, browser, tmp_path):
     """The page is on one device, the other one leads and is killed. Names, outputs and errors are full of HTML."""
     first, second = sites
@@ -186,6 +187,7 @@ def test_search_covers_output_evicted_from_page(sites, browser, tmp_path):
     assert is_harmless(page)
 
 
+@pytest.mark.long
 def test_late_view_shows_progress_and_stream_loss(sites, browser, tmp_path):
     painting = ImageJob(sites[1], tmp_path / "job", 1200)
     painting.allow(400)
@@ -309,6 +311,7 @@ def is_open(site, port: int) -> bool:
     return process.wait() == 0
 
 
+@pytest.mark.long
 def test_a_phone_opens_the_page_by_a_qr_code(sites, browser):
     page = open_page(browser, sites[1], "#/devices")
     page.get_by_label("Tasks at a time").select_option("1")

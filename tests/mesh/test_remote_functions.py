@@ -125,6 +125,7 @@ print(json.dumps(str(error)))
 
 
 @with_copies
+@pytest.mark.long
 def test_aborted_call_leaves_no_state(three, program):
     text = """
 def draw(x):
@@ -272,8 +273,8 @@ shutil.rmtree(os.path.expanduser("~/meshwit-test-%d" % os.getpid()), ignore_erro
     assert messages.count("d1 does not help with a function that") == 1
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_absolute_paths_match_caller(three, program):
     found, _ = results(
         three[0],
@@ -290,6 +291,7 @@ show(full, 10)
 
 
 @with_copies
+@pytest.mark.long
 def test_returned_temporary_files_are_at_caller(three, program):
     found, _ = results(three[0], program, "import tempfile\nshow(lambda x: (place(), tempfile.mkdtemp()), 10)")
     for _, folder in found:
@@ -297,8 +299,8 @@ def test_returned_temporary_files_are_at_caller(three, program):
     assert {where for where, _ in found} == {"d0"}
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_local_module_settings_match_caller(three, program):
     (program / "tools.py").write_text("RATE = 3\nNAMES = {'a': 1}\n\ndef price(x):\n    return x * RATE, NAMES['a']\n")
     found, _ = results(
@@ -376,8 +378,8 @@ show(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour,
     assert all(each[1:] == ["0.14286", 9, 6] for each in found)
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_temporary_files_and_packages_are_used_everywhere(three, program):
     text = """
 import tempfile, warnings
@@ -446,6 +448,7 @@ show(double, 10)
 
 
 @with_copies
+@pytest.mark.long
 def test_package_version_mismatch_excludes_device(three, program):
     """Each program finds the version that lies on its own path; the device's own path comes first elsewhere."""
     for place, version in ((program / "site-packages", "2.0"), (three[1].folder / "site-packages", "1.0")):
@@ -561,6 +564,7 @@ print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() f
 
 
 @with_copies
+@pytest.mark.long
 def test_shared_temporary_file_needs_no_warning(three, program):
     text = """
 import tempfile
@@ -578,8 +582,8 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     assert printed(three[0], program, "-c", START + text)[1] == ""
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_a_module_that_is_written_later_reaches_other_devices(three, program):
     text = """
 with meshwit.Executor(requires='peer == "d1"') as executor:
@@ -635,6 +639,7 @@ print(json.dumps(sorted({type(each.exception(60)).__name__ for each in raised}))
 """
 
 
+@pytest.mark.long
 def test_allowed_function_keeps_files_settings_and_requirements(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):
@@ -654,16 +659,16 @@ def test_allowed_function_keeps_value_types(tmp_path, program):
     assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32", "LinAlgError", "TaskError"]
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_main_module_state_works_remotely(three, program):
     cases = "enums", "slots", "computed_names", "pickle_in_task", "pool_in_task", "exit_and_base_exceptions"
     lines, _ = printed(three[0], program, "like_spawn.py", "meshwit", 'peer == "d1"', *cases)
     assert json.loads(lines[-1]) == dict.fromkeys(cases, "passed"), "".join(json.loads(lines[-1]).values())
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_multiprocessing_state_runs_at_home(three, program):
     text = """
 import multiprocessing
@@ -681,6 +686,7 @@ if __name__ == "__main__":
 
 
 @with_copies
+@pytest.mark.long
 def test_a_refusal_in_a_thread_or_a_child_ends_the_call(three, program):
     text = """
 import multiprocessing, queue, threading
@@ -707,8 +713,8 @@ show(lambda _: nested(4), 6)
     assert json.loads(lines[3]) == [6] * 6 and "Traceback" not in messages
 
 
+@pytest.mark.long
 @with_view_and_copies
-@pytest.mark.sample(1)
 def test_modules_of_a_zipapp_reach_other_devices(three, program):
     main = """
 import app.core, meshwit

@@ -53,7 +53,7 @@ def cluster(request, tmp_path_factory):
     ["ssh", "dask", *(pytest.param(kind, marks=pytest.mark.rare(kind)) for kind in ("slurm", "ray"))],
     indirect=True,
 )
-@pytest.mark.main_path
+@pytest.mark.main_path(cluster="ssh")
 def test_peers_start_on_demand_and_clean_up(cluster):
     _, home, node, shell, add = cluster
     failed = home.run(*add, "--python", "/absent/python", patience_s=200)
