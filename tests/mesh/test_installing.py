@@ -101,6 +101,7 @@ def _hash(text: str) -> str:
 
 
 @pytest.mark.long
+@pytest.mark.main_path
 def test_job_right_after_install_uses_mesh(tmp_path: Path) -> None:
     require_netlab()
     script = tmp_path / "draw.wit"
@@ -121,7 +122,6 @@ def test_job_right_after_install_uses_mesh(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.main_path
 def test_requests_retry_during_peer_restart(tmp_path: Path) -> None:
     require_netlab()
     with devices(1, tmp_path) as (_, made):
