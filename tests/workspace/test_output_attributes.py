@@ -42,6 +42,17 @@ def test_a_share_whose_files_all_belong_to_root(desk):
         assert shell.files() == before
 
 
+@pytest.mark.long
+def test_a_script_replaces_files_below_a_read_only_root_on_another_disk(desk):
+    shell = desk.shell("data")
+    with mounted(shell.folder, "mount", "-t", "tmpfs", "-o", "mode=755", "none"):
+        (shell.folder / "write.wit").write_text('Job:Write() { Files.WriteText("out/a", "new"); }')
+        (shell.folder / "out").mkdir()
+        desk.give(shell.folder / "out")
+        line = "echo old > out/a; meshwit run write.wit >&2 && cat out/a && meshwit undo Write && cat out/a"
+        assert shell(line).stdout == "newold\n"
+
+
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("acl", ["d:g:users:rwx,d:o::-", "d:u:nobody:r,d:g::rx,d:o::-"])
 @with_view_and_copies

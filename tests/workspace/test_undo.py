@@ -26,6 +26,7 @@ Job:Bill()
     Grid.ForEach(name in ["a", "b"]) => Files.WriteText(name + ".txt", Text.Upper(name));
     Program.Run("echo more >> {}", "a.txt");
     Blob:result = Files.Read("kept.txt");
+    Blob:second = Files.Read("b.txt");
 }
 """
 
@@ -54,8 +55,8 @@ def test_the_files_of_a_script(shell):
     shell("for name in bill.csv kept.txt moved.txt deleted.txt a.txt; do echo $name > $name; done")
     before = shell.files()
     shell("meshwit run bill.wit --out results")
-    assert shell("cat a.txt results/* done/*").stdout == "Amore\nkept.txt\nmoved.txt\n"
-    assert "job log" not in shell("meshwit undo Bill").stderr
+    assert shell("cat a.txt results/* done/*").stdout == "Amore\nkept.txt\nBmoved.txt\n"
+    assert "job log" not in shell("meshwit undo Bill && meshwit undo Bill").stderr
     assert shell.files() == before
 
 
@@ -96,6 +97,26 @@ def test_a_moved_file_that_cannot_return_is_reported(folder, afterwards):
     afterwards(folder / "b")
     report = undo_job(list_journals())
     assert not report.restored and "is not restored" in report.missing[0]
+
+
+def test_a_second_undo_reverses_an_obstructed_move(folder):
+    UndoableFiles(folder, "job").move(folder / "a", folder / "b")
+    write(folder, "c", b"new")
+    for name in "ac":
+        (folder / name).write_bytes(b"the user's file")
+    for _ in range(2):
+        assert len(undo_job(list_journals()).missing) == 2
+    for name in "ac":
+        (folder / name).unlink()
+    assert not undo_job(list_journals()).missing and read_tree(folder) == {"a": b"old"}
+
+
+def test_the_copy_of_an_expired_original_stays(folder):
+    write(folder, "copy", b"old")
+    UndoableFiles(folder, "job").delete(folder / "a")
+    write(folder, "later", b"new")
+    shutil.rmtree(list_journals()[0].kept)
+    assert "no longer kept" in undo_job(list_journals()).missing[0] and read_tree(folder) == {"copy": b"old"}
 
 
 def test_a_damaged_journal_is_reported(folder):

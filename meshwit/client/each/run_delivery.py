@@ -32,6 +32,7 @@ from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunOutcome, RunReply, unpack
 from meshwit.programs.recorded_commands import unpack_input
 from meshwit.programs.templates import Template
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.workspace.ahead.change_sets import RecordedRun
 from meshwit.workspace.commits.journal import note_job_log
 from meshwit.workspace.commits.journal_folders import journal_path
@@ -100,12 +101,14 @@ def read_ended_runs(job: RecordedJob, details: EachDetails) -> list[EndedRun]:
 def _deliver_home(job: RecordedJob, details: EachDetails) -> None:
     once, latest = _RecordedOnce(job.state_folder), dict[int, RecordedRun]()
     printer, open_recorder = _make_printer(job, details), functools.cache(lambda: _open_recorder(job, details))
+    written: set[Path] = set()
 
     def take(recorded: RecordedRun) -> None:
         earlier, latest[recorded.item] = latest.get(recorded.item), recorded
         if earlier is None or earlier.generation < recorded.generation:
             run = _unpack_run(recorded, details)
             if details.records.joblog or details.records.results or details.records.table:
+                written.update(open_recorder().list_files(run.inputs))
                 once.add(recorded, run, open_recorder(), details.home)
             if details.output_folder:
                 printer.add(run)
@@ -122,6 +125,9 @@ def _deliver_home(job: RecordedJob, details: EachDetails) -> None:
     if details.output_folder and any(recorded.generation for recorded in latest.values()):
         with _redirect_output(details.output_folder):  # without the tries that were repeated
             report(job, as_json=False)
+    if details.output_folder:
+        written.update(Path(os.fsdecode(details.output_folder)).iterdir())
+    sync_paths([*written, *(file.parent for file in written)])  # after the receipt, nothing would write them again
 
 
 def _open_recorder(job: RecordedJob, details: EachDetails) -> RunRecorder:

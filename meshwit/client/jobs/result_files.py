@@ -33,19 +33,20 @@ _BATCH_FILES = 256
 """These are written in one transaction, and share its syncs."""
 
 
-class ResultOwner(NamedTuple):
+class ResultOwner:
     """The job under which `meshwit undo` lists result files. Without an id, they are not recorded."""
 
-    id: str = ""
-    title: str = ""
+    def __init__(self, job: str = "", title: str = "") -> None:
+        self._job, self._title = job, title
+        self._files: undoable_files.UndoableFiles | None = None
 
     def open_files(self, out: Path) -> undoable_files.UndoableFiles:
-        """Return the means to write below a folder, which need not exist yet."""
-        real = Path(os.path.realpath(out))
-        return undoable_files.UndoableFiles(next(filter(os.path.isdir, (real, *real.parents)), real), *self)
-
-
-NO_OWNER = ResultOwner()
+        """Return the means to write below a folder, which need not exist yet. All results share one journal."""
+        if self._files is None:
+            real = Path(os.path.realpath(out))
+            existing = next(filter(os.path.isdir, (real, *real.parents)), real)
+            self._files = undoable_files.UndoableFiles(existing, self._job, self._title)
+        return self._files
 
 
 class Written(NamedTuple):
@@ -69,14 +70,14 @@ class Written(NamedTuple):
     kept: Path | None = None
 
 
-def write_result(name: str, value: Any, out: Path, owner: ResultOwner = NO_OWNER) -> Written | None:
+def write_result(name: str, value: Any, out: Path, owner: ResultOwner | None = None) -> Written | None:
     """Write the blobs of a value below the folder `out`; None if the value holds none."""
     found = list(islice(find_blobs(value), FILES_MAX + 1))
     if not found:
         return None
     if len(found) > FILES_MAX:
         return Written({}, out / name, 0, [f"`{name}` holds more than {FILES_MAX:,} files: none was written"], 0)
-    writer = _ResultWriter(owner.open_files(out))
+    writer = _ResultWriter((owner or ResultOwner()).open_files(out))
     if isinstance(value, Blob):
         path = out / f"{name}{value.suffix}"
         store = FileStore()

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.json_values import to_json_value
-from meshwit.client.jobs.result_files import NO_OWNER, ResultOwner, Written, contains_results, write_result
+from meshwit.client.jobs.result_files import ResultOwner, Written, contains_results, write_result
 from meshwit.lang.compiled_script import CheckedJob
 from meshwit.lang.types import ScriptType
 from meshwit.model.display_text import count_text
@@ -70,12 +70,13 @@ def collect(
     types: Mapping[str, ScriptType],
     out: Path,
     only: Collection[str] = (),
-    owner: ResultOwner = NO_OWNER,
+    owner: ResultOwner | None = None,
 ) -> JobResults:
     """Write the results that are files below the folder `out`; with `only`, just the results of those names.
 
     Never raises for a file that cannot be written: that is in `errors`.
     """
+    owner = owner or ResultOwner()
     kinds = {name: types.get(kind) for name, _, kind in job.results}
     names = [name for name in result_names(job) if name in outcome.variables and (not only or name in only)]
     variables = [

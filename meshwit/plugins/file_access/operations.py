@@ -96,7 +96,9 @@ def delete(context: Context, path: str) -> None:
     """Delete a file. Raises as `move`."""
     file = find_path(context, path)
     if not context.led_on or resolve_inside(context, path).exists():
-        find_job_files(context).delete(_own_entry(context, path))
+        (files := find_job_files(context)).delete(_own_entry(context, path))
+        if files.lacks_journal:
+            warn("no-undo", f'"{path}" is deleted permanently, since no journal can be written')
     context.record(FileAccess.REMOVE, file)
 
 

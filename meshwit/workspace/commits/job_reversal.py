@@ -29,7 +29,8 @@ def undo_job(journals: Sequence[FolderJournal], *, dry_run: bool = False) -> Und
     histories = [[(journal, record) for record in reversal.read(journal)] for journal in journals]
     # Each journal keeps its own order, even if the clock was set back meanwhile.
     for journal, record in reversed(list(heapq.merge(*histories, key=lambda entry: entry[1].transaction.at_ns))):
-        reversal.reverse(journal, record.offset)
+        if not reversal.reverse(journal, record.offset):
+            break
     sync_all_groups()
     hints = []
     if not (reversal.restored or reversal.removed or reversal.missing):
@@ -75,17 +76,32 @@ class _Reversal:
         self.missing += [f"{file} was written in place, and stays as it is" for file in journal.list_unrecorded()]
         return records
 
-    def reverse(self, journal: FolderJournal, offset: int) -> None:
+    def reverse(self, journal: FolderJournal, offset: int) -> bool:
+        """Reverse one transaction. Returns False if the earlier ones must stay."""
         with journal.locked():
             if (record := next(journal.file.read(offset), None)) is None:  # read again, as another undo may be running
                 self.missing.append(f"the journal {journal.path} was deleted meanwhile")
-            elif record.phase is Phase.REVERSED:
-                if (rest := _select_leftovers(record.transaction)).taken:
-                    self._count(journal, rest, {} if self._dry_run else journal.restore_leftovers(rest))
-            elif expired := _find_expired(record.transaction):  # its outputs may be all that is left
-                self.missing.append(f"{display_path(expired)} is no longer kept, so the changes of that run stay")
-            else:
-                self._count(journal, record.transaction, {} if self._dry_run else journal.undo(record))
+                return False
+            transaction, obstructed = record.transaction, journal.path / f"obstructed-{offset}"
+            if record.phase is Phase.REVERSED:
+                paths = obstructed.read_bytes().split(b"\0") if obstructed.exists() else []
+                if (transaction := _select_leftovers(transaction, set(paths))) == Transaction(transaction.at_ns):
+                    return True
+            elif expired := _find_expired(transaction):
+                # An output of this or an earlier step may be all that is left of it, as after a copy and a deletion.
+                self.missing.append(f"{display_path(expired)} is no longer kept, so this and all earlier changes stay")
+                return False
+            left = {}
+            if not self._dry_run:
+                left = (
+                    journal.restore_leftovers(transaction) if record.phase is Phase.REVERSED else journal.undo(record)
+                )
+                if left:
+                    obstructed.write_bytes(b"\0".join(left))
+                else:
+                    obstructed.unlink(missing_ok=True)
+            self._count(journal, transaction, left)
+        return True
 
     def _count(self, journal: FolderJournal, transaction: Transaction, left: dict[bytes, str]) -> None:
         def complete(paths: set[bytes]) -> set[bytes]:
@@ -107,9 +123,19 @@ def _find_expired(transaction: Transaction) -> bytes:
     return next((step.path for step in transaction.taken if not (step.is_moved or os.path.lexists(step.spare))), b"")
 
 
-def _select_leftovers(transaction: Transaction) -> Transaction:
-    """Return the steps for the files that an earlier undo had to keep, because others had their names."""
-    taken = [step for step in transaction.taken if not step.is_moved and os.path.lexists(step.spare)]
-    paths, staged = {step.path for step in taken}, set(transaction.list_staged())
-    placed = [step for step in transaction.placed if step.path in paths and step.spare in staged]
-    return Transaction(transaction.at_ns, taken=taken, placed=placed)
+def _select_leftovers(transaction: Transaction, obstructed: set[bytes]) -> Transaction:
+    """Return the steps that an earlier reversal could not take: for these paths, and for files that are still kept."""
+    taken = [step for step in transaction.taken if step.path in obstructed or os.path.lexists(step.spare)]
+    paths, spares = obstructed | {step.path for step in taken}, {step.spare for step in taken}
+    staged = set(transaction.list_staged())
+    placed = [
+        step for step in transaction.placed if step.spare in spares or (step.spare in staged and step.path in paths)
+    ]
+    return Transaction(
+        transaction.at_ns,
+        taken=taken,
+        placed=placed,
+        appended=[step for step in transaction.appended if step.path in obstructed],
+        attributes=[step for step in transaction.attributes if step.path in obstructed],
+        renamed=[step for step in transaction.renamed if step.spare in obstructed],
+    )

@@ -30,6 +30,7 @@ import msgspec
 from meshwit.files.atomic_write import open_atomically
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.disks.mount_points import find_mount_point, is_mounted
+from meshwit.system.file_copies import copy_mode
 from meshwit.system.file_replacement import remove_file
 from meshwit.workspace.commits.journal_file import UNFINISHED_PHASES, JournalFile, JournalRecord, Phase
 from meshwit.workspace.commits.journal_folders import hold_lock, journal_lock_path, journal_path, list_undo_folders
@@ -214,14 +215,17 @@ class FolderJournal:
         if (kept := self._kept_for.get(folder)) is None:
             kept = self._kept_for[folder] = self._choose_kept_folder(folder)
         if not kept.is_dir():
-            kept.mkdir(0o700, parents=True, exist_ok=True)
+            with contextlib.suppress(FileExistsError):
+                kept.parent.mkdir(parents=True)
+                copy_mode(kept.parents[1], kept.parent)  # in a group's folder, colleagues keep their files there too
+            kept.mkdir(0o700, exist_ok=True)
             sync_paths([kept.parent, self.path / _OTHER_KEPT])
         return os.fsencode(kept / f"{time.time_ns():020}-{uuid.uuid4().hex[:8]}")
 
     def _choose_kept_folder(self, folder: Path) -> Path:
         for kept in self.list_kept_folders():
-            existing = kept.parent.parent if kept.parent.name == KEPT_FOLDER else kept.parent
-            if existing.is_dir() and _is_same_disk(existing, folder):
+            existing = kept.parent if kept.parent.is_dir() else kept.parents[1]
+            if os.access(existing, os.W_OK) and _is_same_disk(existing, folder):
                 return kept
         kept = self.path / "kept" if _is_same_disk(self.path, folder) else folder / KEPT_FOLDER / self.path.name
         self._add_to_list(_OTHER_KEPT, kept)
@@ -252,13 +256,13 @@ class FolderJournal:
         Args:
             always: sync the staged files even if it only adds them.
         """
-        staged = [self.folder / os.fsdecode(name) for name in transaction.list_staged()]
+        staged = [self.folder / os.fsdecode(name) for name in transaction.list_unsynced()]
         if not transaction.only_adds:
             # Earlier additions may be the copies of what it deletes, and another process may have made them.
             markers = list_markers(self.path.parent, self.lock_path.stem, with_own=True)
             first = min((marker.offset for marker in markers if marker.journal == self.path), default=0)
             earlier = self._list_touched(self._read_additions(max(first, self._synced_before)))
-            sync_paths([*staged, *earlier, *(file.parent for file in staged)])
+            sync_paths([*staged, *earlier])
             self._synced_before = self.file.size
         elif always:
             sync_paths(staged)
@@ -317,7 +321,8 @@ class FolderJournal:
         names = *transaction.list_touched(), *transaction.list_record_files()
         sync_paths(self.folder / os.fsdecode(name) for name in names)
         self.file.set_phase(offset, phase)
-        sync_paths([self.file.path])
+        if not (phase is Phase.DONE and transaction.is_evident):  # recovery would see that it is done
+            sync_paths([self.file.path])
 
     # --- groups ------------------------------------------------------------------------------------------------------
 

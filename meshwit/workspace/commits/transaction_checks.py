@@ -35,7 +35,7 @@ def select_lost(folder: Path, additions: Sequence[JournalRecord]) -> list[Journa
 
 def is_in_effect(folder: Path, transaction: Transaction) -> bool:
     """Return whether the names in the folder prove that a transaction in its second phase has taken all its steps."""
-    if transaction.records or transaction.appended or transaction.attributes or transaction.removed_folders:
+    if not transaction.is_evident:
         return False
     gone = [step.spare for step in (*transaction.placed, *transaction.renamed)]
     kept = [step.spare for step in transaction.taken if not step.is_moved]

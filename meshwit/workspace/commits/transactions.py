@@ -53,7 +53,7 @@ class Placed(msgspec.Struct, frozen=True, array_like=True):
     """A staged or moved file that gets a name; its size and time identify it later.
 
     Attributes:
-        checksum: of its content; None if that is always synced ahead.
+        checksum: of its content; None if it has none, or if that was synced when it was staged.
         is_rewritten: the task wrote into the file of this name, instead of replacing it.
     """
 
@@ -114,6 +114,16 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     def needs_phases(self) -> bool:
         """Whether `unplace` could mistake a file that is still to be taken for a result, as in a swap."""
         return any(step.is_moved or self.made_folders for step in self.taken)
+
+    @property
+    def is_evident(self) -> bool:
+        """Whether the names in the folder alone show that all steps have been taken."""
+        return not (self.records or self.appended or self.attributes or self.removed_folders)
+
+    def list_unsynced(self) -> list[bytes]:
+        """Return the spare names of the new contents that were not synced when they were staged."""
+        placed = [step.spare for step in self.placed if step.checksum is not None]
+        return placed + [step.spare for step in self.appended]
 
     def list_staged(self) -> list[bytes]:
         """Return the spare names of the new contents."""
@@ -320,9 +330,7 @@ class TransactionSteps:
         self.notes[path] = f"{display_path(path)} was changed afterwards, and stays as it is"
 
     def _note_missing(self, path: bytes) -> None:
-        self.notes[path] = (
-            f"{display_path(path)} is not restored: the job moved it, and it was changed or removed there"
-        )
+        self.notes[path] = f"{display_path(path)} is not restored: it was changed or removed after the job moved it"
 
     def _set_attributes(self, path: bytes, mode: int, modified_ns: int) -> None:
         file = self._file(path)

@@ -53,6 +53,11 @@ class UndoableFiles:
                 self._unpruned_bytes = 0
                 undo.prune()
 
+    @property
+    def lacks_journal(self) -> bool:
+        """Whether the latest change could not be recorded, although it belongs to a job."""
+        return bool(self._job) and self._journal is None
+
     def settle(self) -> None:
         """Complete or reverse what an interrupted process has left, before deciding what remains to be done."""
         recover([lock_path(self._folder)])
