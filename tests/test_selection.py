@@ -46,7 +46,7 @@ def test_every_main_path_marker_selects_a_case(pytestconfig):
 
 def test_commits_draw_all_shares(tmp_path):
     drawn = set()
-    for number in range(100):
+    for number in range(200):
         (package := tmp_path / str(number) / "meshwit").mkdir(parents=True)
         (package / "version.py").write_text(f"NUMBER = {number}")
         drawn.add(draw_share(package.parent))

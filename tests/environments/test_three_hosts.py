@@ -89,11 +89,12 @@ def measure(n):
     time.sleep(0.2)
     return place(), sys.version_info[:2], model.scale(int(open("data/x.txt").read()) + n)
 
-seen, deadline = set(), time.monotonic() + 200
+seen, count, deadline = set(), 24, time.monotonic() + 200
 while len(seen) < 3 and time.monotonic() < deadline:
-    places, pythons, values = zip(*meshwit.map(measure, range(24)))
-    assert values == tuple(1000 * (5 + n) for n in range(24)) and set(pythons) == {sys.version_info[:2]}
+    places, pythons, values = zip(*meshwit.map(measure, range(count)))
+    assert values == tuple(1000 * (5 + n) for n in range(count)) and set(pythons) == {sys.version_info[:2]}
     seen.update(places)
+    count += 24  # a device that seems slow gets no part of a short map
 print("worked:", *sorted(seen))
 """
 REUSE = """
@@ -287,8 +288,8 @@ def test_a_job_continues_without_a_device_whose_disk_is_full(lab, caller):
 import fresh, logging
 warned = []
 logging.getLogger("meshwit").addFilter(lambda record: warned.append(record.getMessage()))
-for _ in range(100):
-    assert "d2" not in set(pool.map(lambda _: time.sleep(0.2) or fresh and place(), range(12)))
+for count in range(12, 400, 24):  # a device that seems slow gets no part of a short map
+    assert "d2" not in set(pool.map(lambda _: time.sleep(0.2) or fresh and place(), range(count)))
     if warned:
         break
 print(*warned)

@@ -187,8 +187,8 @@ def test_a_device_without_fuse_uses_copies_and_says_why():
         assert done.stdout == shell("seq 99999 | cksum").stdout * 12
         assert "used a file view: d0, d1" in done.stderr and f"used copies: d2 ({reason})" in done.stderr
         for line in (
-            "each 'sleep 0.3; cat {} > /dev/null' ::: $PWD/?",
-            "each --requires file_view sleep ::: 0.{3,3,3,3,3,3}",
+            "each 'sleep 1; cat {} > /dev/null' ::: $PWD/?",
+            "each --requires file_view sleep ::: 1 1 1 1 1 1 1 1",
         ):
             assert "on d1" in (summary := shell(line).stderr.splitlines()[-1]) and "on d2" not in summary
         assert f"copies of your folder: d2 ({reason})" in shell("meshwit peers").stderr

@@ -27,7 +27,7 @@ from tests.accounts import ROOT as ROOT
 from tests.accounts import ordinary_account
 from tests.netlab import Host, Netlab, require_netlab
 
-PATIENCE_S = 40.0
+PATIENCE_S = 90.0
 """For what takes a second on a free machine."""
 
 
@@ -52,6 +52,7 @@ class Device:
         self.prefix: list[str] = []
         """A command through which all its programs start, before they change to its account."""
         self.peer: subprocess.Popen[Any] | None = None
+        self._earlier_log = ""
         self._keyboard: int | None = None
         self._screen: threading.Thread | None = None
         self.home.parent.mkdir(parents=True)
@@ -88,6 +89,7 @@ class Device:
 
     def up(self, *options: str, typed: bool = False) -> None:
         """Starts its peer; with `typed` there is somebody who can type."""
+        self._earlier_log = self.read_log()
         arguments = self.wrap([self.python, "-m", "meshwit", "up", "--name", self.name, *options])
         if self.hidden is not None:
             script = 'mount -t tmpfs none "$0" && exec "$@"'
@@ -171,7 +173,7 @@ class Device:
 
         def answers() -> bool:
             assert self.peer is not None and self.peer.poll() is None, f"{self.name} has ended:\n{self.read_log()}"
-            return re.search("peers? alive", self.read_log()) is not None
+            return re.search("peers? alive", self.read_log().removeprefix(self._earlier_log)) is not None
 
         wait_for(answers, f"{self.name} is up", self)
 
