@@ -20,5 +20,7 @@ def away(desk, request):
 
 
 @pytest.fixture
-def both(desk, request):
-    return desk.shell(f"job{id(request)}")
+def both(desk, request, overrides):
+    shell = desk.shell(f"job{id(request)}")
+    shell.variables |= overrides
+    return shell

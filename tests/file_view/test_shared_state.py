@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for
 
@@ -19,6 +20,12 @@ LOCKS = {
     "lockf": f'{LOCKF} "$1"',
     "mkdir": 'until mkdir l 2> /dev/null; do sleep 0.2; done; sh -c "$1"; rmdir l',
 }
+
+
+@pytest.fixture
+def overrides():
+    """These tests assert why runs are repeated, and a recall would come first on a busy machine."""
+    return NO_RECALL
 
 
 @pytest.fixture(scope="module")

@@ -24,6 +24,12 @@ ON_WORKER = 'grep -q "^ *61001 *61002 " /proc/self/uid_map'
 """Succeeds on the second device only."""
 
 
+@pytest.fixture
+def overrides():
+    """These tests assert why runs are repeated, and a recall would come first on a busy machine."""
+    return NO_RECALL
+
+
 def list_processes(desk, word):
     """Those on the second device that have a word in their command."""
     found = []
@@ -95,7 +101,7 @@ def test_illegal_instruction_excludes_device():
         (older := desk.base / "cpuinfo").write_text(f"processor: 0\nmodel name: {cpu_model()}\nflags: fpu\n")
         desk.configure(desk.devices[1], replaced={"/proc/cpuinfo": str(older)})
 
-    with desk_of(2, prepare=prepare) as desk:
+    with desk_of(2, prepare=prepare, variables=NO_RECALL) as desk:
         shell = desk.shell("work")
         signals = 'sleep 9 & kill -STOP $!; kill -9 $!; trap "echo {}" USR1; kill -USR1 $$'
         assert shell(f"each --requires 'not home' '{signals}' ::: a").stdout == "a\n"
@@ -134,7 +140,7 @@ def test_an_interrupted_run_keeps_its_new_files(away, desk):
 @long
 @pytest.mark.parametrize("fate", ["sleeps", "dies"])
 def test_a_caller_that_goes_away(fate):
-    with desk_of(2) as desk:
+    with desk_of(2, variables=NO_RECALL) as desk:
         shell = desk.shell("work", "meshwit each --requires 'not home'")
         process = start_reading(shell, desk)
         os.kill(desk.caller.peer.pid, signal.SIGSTOP if fate == "sleeps" else signal.SIGKILL)
