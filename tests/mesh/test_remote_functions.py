@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import NO_RECALL, with_copies, with_view_and_copies
+from tests.accounts import COPIES, NO_RECALL, with_copies, with_view_and_copies
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
+from tests.programs.hosts import own_devices
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = """
@@ -563,9 +564,11 @@ print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() f
     assert [re.sub(r"\n+", "\n", each).replace("at d1]", "at d0]") for each in json.loads(line)] == PRINTED
 
 
-@with_copies
 @pytest.mark.long
-def test_shared_temporary_file_needs_no_warning(three, program):
+def test_shared_temporary_file_needs_no_warning(tmp_path, program):
+    def use_one_account(made):
+        made[1].account.user = made[0].account.user
+
     text = """
 import tempfile
 
@@ -579,7 +582,8 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     for file in set(executor.map(write, range(6))):
         file.unlink()
 """
-    assert printed(three[0], program, "-c", START + text)[1] == ""
+    with own_devices(2, tmp_path, prepare=use_one_account, variables=COPIES) as made:
+        assert printed(made[0], program, "-c", START + text)[1] == ""
 
 
 @pytest.mark.long

@@ -8,6 +8,7 @@ from meshwit.files.blob_store import BlobStore
 from meshwit.programs.execution import execute
 from meshwit.programs.messages import CacheQuery, RunRequest, pack
 from meshwit.programs.run_host import RunHost
+from tests.accounts import FIRST_USER
 from tests.file_view.user_hosts import require_views
 from tests.mesh.devices import devices, open_mesh
 from tests.programs.hosts import Shell, adopt
@@ -19,8 +20,11 @@ def test_only_own_devices_share_results(tmp_path):
     require_views()
     with devices(2, tmp_path) as (_, made):
         for device in made:
-            device.account.replaced = {str(made[0].user_home): device.user_home}  # a person's devices have one path
-            device.variables |= {"HOME": str(made[0].user_home), "USER": "user", "LOGNAME": "user"}
+            # The user and the variables are inputs of a run, so the person has the same account on both.
+            device.account.user = FIRST_USER
+            device.account.replaced = {str(made[0].user_home): device.user_home}
+            device.account.disks = {"/dev/shm": "1G"}
+            device.variables["HOME"] = str(made[0].user_home)
         open_mesh(made)
         first, second = (Shell(tmp_path / "work", device, "meshwit each --cache --requires home") for device in made)
         command = "od -An -N8 -tx8 /dev/urandom; xargs seq < {} > out"
