@@ -97,6 +97,9 @@ def test_undo_fails_while_the_job_can_change_more(mesh):
     job = shell("each --detach -j1 'sleep {}; touch {}' ::: 0 600").stdout.strip()
     mesh.wait(job, lambda view: view["done"])
     assert "has not ended" in shell(f"meshwit undo {job}", code=1).stderr
+    shell(f"meshwit cancel {job}")
+    mesh.wait_for_state(job, "cancelled")
+    assert "was undone" in shell(f"meshwit resume {job}", code=2).stderr
 
 
 @pytest.mark.parametrize("option", ["", "--joblog log"])

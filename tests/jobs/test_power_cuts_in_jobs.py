@@ -44,6 +44,14 @@ class Outage:
     def start_job(self):
         self.shell.start(f"each '{LINE}' ::: $(seq {RUNS})")
 
+    def start_script(self):
+        numbers = json.dumps([str(number) for number in range(1, RUNS + 1)])
+        step = 'Files.Move(n + ".c", n + ".moved")'
+        (script := self.shell.folder.with_name("move.wit")).write_text(
+            f"Job:Move() {{ Grid.ForEach(n in {numbers}) => {step}; }}"
+        )
+        self.shell.start(f"meshwit run {script}")
+
     def start_delivery(self):
         mesh = self.mesh
         self.job = self.shell(f"each --detach {TOMORROW} '{LINE}' ::: $(seq {RUNS})").stdout.strip()
@@ -118,7 +126,7 @@ def outage_of(kind, seed=0, release=""):
 
         with desk_of(2, *OPTIONS, prepare=prepare) as desk, mounts:
             outage = Outage(desk, disks[0], seed)
-            outage.start_job() if kind == "job" else outage.start_delivery()
+            getattr(outage, f"start_{kind}")()
             yield outage
 
 
@@ -131,6 +139,23 @@ def test_25_power_cuts(kind, seed):
     print("whole runs at each cut:", applied)
     assert not any(faults)
     assert any(0 < count < RUNS for count in applied)
+
+
+def test_an_attached_job_is_resumed_after_a_power_cut():
+    with outage_of("job") as outage, outage.disk.connected(outage.cut_power(3)[-1]):
+        outage.mesh.switch_on()
+        outage.shell("meshwit resume $(meshwit undo | cut -d' ' -f1)")
+        assert read_tree(outage.shell.folder) == outage.after
+
+
+def test_an_attached_script_continues_after_a_power_cut():
+    with outage_of("script") as outage, outage.disk.connected(outage.cut_power(3)[-1]):
+        outage.mesh.switch_on()
+        outage.mesh.wait_for_state(outage.shell("meshwit undo").stdout.split()[0], "completed")
+        moved = {name.replace(".c", ".moved"): content for name, content in outage.before.items()}
+        assert read_tree(outage.shell.folder) == moved
+        outage.shell("meshwit undo Move")
+        assert read_tree(outage.shell.folder) == outage.before
 
 
 def test_a_delivery_continues_after_a_power_cut():

@@ -119,6 +119,20 @@ def test_the_copy_of_an_expired_original_stays(folder):
     assert "no longer kept" in undo_job(list_journals()).missing[0] and read_tree(folder) == {"copy": b"old"}
 
 
+def test_a_modified_original_does_not_replace_the_output(folder):
+    write(folder, "a", b"new")
+    (kept,) = list_journals()[0].kept.iterdir()
+    kept.write_bytes(b"modified")
+    assert kept.name in undo_job(list_journals()).missing[0] and read_tree(folder) == {"a": b"new"}
+
+
+def test_outputs_that_are_gone_do_not_count_as_removed(folder):
+    write(folder, "b", b"new")
+    write(folder, "c", b"new")
+    (folder / "b").unlink()
+    assert undo_job(list_journals()).removed == 1
+
+
 def test_a_damaged_journal_is_reported(folder):
     write(folder, "b", b"new")
     write(folder, "a", b"new")

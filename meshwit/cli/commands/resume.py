@@ -24,6 +24,7 @@ from meshwit.model.delivery import JobKind
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.jobs.stream_summaries import describe_remedy
+from meshwit.workspace.commits.journal import list_journals
 
 app = CommandLine()
 
@@ -100,6 +101,8 @@ def _check(job: JobView, decision: bool | None) -> None:
     """Raises CommandError if the job cannot be continued like this."""
     if job.state == "running":
         raise CommandError(f"{job.label} is already running", f"follow it: meshwit attach {job.id}")
+    if any(journal.header.job == job.id and journal.is_undone for journal in list_journals()):
+        raise CommandError(f"{job.label} was undone, so the files of its finished items are gone", "start it again")
     if job.to_decide and decision is None:
         raise CommandError(f"{job.label} is waiting for a decision: {question(job)}", decide_hint(job))
     if job.state == "paused" and decision is not None:

@@ -85,7 +85,7 @@ def _list_jobs(*, as_json: bool) -> None:
             what = one_line(
                 f"{title or 'a job'} in {journal.folder}" if journal.has_header else describe_obstacle(journal), 300
             )
-            console.show(f"{job}  {when}  {size_text(kept):>9} kept  {what}")
+            console.show(f"{job}  {when}  {size_text(kept):>9} kept  {what}{' (undone)' * journal.is_undone}")
     if as_json:
         console.show(json.dumps({"jobs": rows}))
     elif not rows:

@@ -22,6 +22,7 @@ from meshwit.client.errors import CommandError
 from meshwit.files.atomic_write import write_private
 from meshwit.files.kept_folders import LOCK_FILE, SAVED_COMMANDS
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.workspace.paths import remove_tree
 
 _VARIABLE: Final = "MESHWIT_EACH_RESUMED"
@@ -85,7 +86,8 @@ class CommandFolder:
             runs=[(run.number, list(map(os.fsencode, run.values))) for run in runs],
             total=total,
         )
-        write_private(self.path / "command", msgspec.msgpack.encode(saved))
+        write_private(self.path / "command", msgspec.msgpack.encode(saved), durable=True)
+        sync_paths([self.path])
 
     def load(self) -> SavedCommand:
         """What `save` has stored."""

@@ -11,7 +11,7 @@ from meshwit.workspace.commits.journal import FolderJournal
 from meshwit.workspace.commits.journal_file import JournalRecord, Phase
 from meshwit.workspace.commits.sync_groups import sync_all_groups
 from meshwit.workspace.commits.transactions import Transaction
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, status_of
 
 
 class UndoReport(NamedTuple):
@@ -87,12 +87,16 @@ class _Reversal:
                 paths = obstructed.read_bytes().split(b"\0") if obstructed.exists() else []
                 if (transaction := _select_leftovers(transaction, set(paths))) == Transaction(transaction.at_ns):
                     return True
-            elif expired := _find_expired(transaction):
+            elif loss := _describe_lost_original(transaction):
                 # An output of this or an earlier step may be all that is left of it, as after a copy and a deletion.
-                self.missing.append(f"{display_path(expired)} is no longer kept, so this and all earlier changes stay")
+                self.missing.append(f"{loss}, so this and all earlier changes stay")
                 return False
             left = {}
+            absent = {
+                step.path for step in transaction.placed if not status_of(journal.folder / os.fsdecode(step.path))
+            }
             if not self._dry_run:
+                journal.mark_undone()
                 left = (
                     journal.restore_leftovers(transaction) if record.phase is Phase.REVERSED else journal.undo(record)
                 )
@@ -100,10 +104,12 @@ class _Reversal:
                     obstructed.write_bytes(b"\0".join(left))
                 else:
                     obstructed.unlink(missing_ok=True)
-            self._count(journal, transaction, left)
+            self._count(journal, transaction, left, absent)
         return True
 
-    def _count(self, journal: FolderJournal, transaction: Transaction, left: dict[bytes, str]) -> None:
+    def _count(
+        self, journal: FolderJournal, transaction: Transaction, left: dict[bytes, str], absent: set[bytes]
+    ) -> None:
         def complete(paths: set[bytes]) -> set[bytes]:
             return {os.path.join(journal.header.folder, path) for path in paths}
 
@@ -116,11 +122,19 @@ class _Reversal:
         new = {step.path for step in transaction.placed if step.spare in staged} - existed
         self.restored -= complete(new)
         self.restored |= complete(existed - left.keys())
-        self.removed |= complete(new - left.keys())
+        self.removed |= complete(new - left.keys() - absent)
 
 
-def _find_expired(transaction: Transaction) -> bytes:
-    return next((step.path for step in transaction.taken if not (step.is_moved or os.path.lexists(step.spare))), b"")
+def _describe_lost_original(transaction: Transaction) -> str:
+    """Kept files expire. Those in the job's folder can also be changed, by a command such as `find -exec`."""
+    for step in transaction.taken:
+        if step.is_moved:
+            continue
+        if (status := status_of(step.spare)) is None:
+            return f"{display_path(step.path)} is no longer kept"
+        if step.version not in (None, (status.st_size, status.st_mtime_ns)):
+            return f"{display_path(step.path)} was changed while it was kept as {display_path(step.spare)}"
+    return ""
 
 
 def _select_leftovers(transaction: Transaction, obstructed: set[bytes]) -> Transaction:

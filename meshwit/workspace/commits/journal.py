@@ -47,6 +47,7 @@ further ones incomplete and unrecorded, as it can without meshwit. A higher numb
 _OTHER_KEPT: Final = "other-kept"
 _IN_PLACE: Final = "in-place"
 _UNRECORDED: Final = "unrecorded"
+_UNDONE: Final = "undone"
 _LOGGED: Final = "logged"
 
 
@@ -175,6 +176,16 @@ class FolderJournal:
         """See `is_incomplete`."""
         with contextlib.suppress(OSError):
             (self.path / _IN_PLACE).touch()
+
+    @property
+    def is_undone(self) -> bool:
+        """Whether an undo has reversed any of the job's transactions."""
+        return (self.path / _UNDONE).exists()
+
+    def mark_undone(self) -> None:
+        """See `is_undone`."""
+        with contextlib.suppress(OSError):
+            (self.path / _UNDONE).touch()
 
     def note_unrecorded(self, file: Path) -> None:
         """Note a file that the job changes without a transaction."""

@@ -45,6 +45,7 @@ from meshwit.workspace.folder_listing import staging_name
 from meshwit.workspace.paths import (
     display_path,
     parents,
+    status_of,
 )
 
 
@@ -209,7 +210,8 @@ class TransactionPlan:
 
     def _keep(self, path: bytes, *, is_replaced: bool, now: PathEntry | None = None) -> None:
         if (now or self._current_entry(path)).kind not in (EntryKind.ABSENT, EntryKind.FOLDER):
-            self.transaction.taken.append(Taken(path, self._name_kept(path), is_replaced=is_replaced))
+            status = status_of(self._folder / os.fsdecode(path))
+            self.transaction.taken.append(Taken.keeping(path, self._name_kept(path), status, is_replaced=is_replaced))
             self._vacated.add(path)
 
     def _name_kept(self, path: bytes) -> bytes:

@@ -41,12 +41,23 @@ _OBSTACLES: Final = FileExistsError, FileNotFoundError, IsADirectoryError, NotAD
 
 
 class Taken(msgspec.Struct, frozen=True, array_like=True):
-    """A file that leaves its name. Unless it `is_moved`, its spare name is where it is kept."""
+    """A file that leaves its name. Unless it `is_moved`, its spare name is where it is kept.
+
+    Attributes:
+        version: its size and time, unless it has other names through which it can still change.
+    """
 
     path: bytes
     spare: bytes
     is_moved: bool = False
     is_replaced: bool = False
+    version: tuple[int, int] | None = None
+
+    @classmethod
+    def keeping(cls, path: bytes, spare: bytes, status: os.stat_result | None, *, is_replaced: bool) -> Taken:
+        """Return the step that keeps a replaced or deleted file, which has this status."""
+        version = (status.st_size, status.st_mtime_ns) if status and status.st_nlink == 1 else None
+        return cls(path, spare, is_replaced=is_replaced, version=version)
 
 
 class Placed(msgspec.Struct, frozen=True, array_like=True):
@@ -233,12 +244,13 @@ class TransactionSteps:
 
     def untake(self) -> None:
         """Reverse as much of the first phase as has happened."""
+        targets = {step.spare: step.path for step in self._transaction.placed}
         for step in reversed(self._transaction.taken):
             with self._record_obstacles(step.path):
                 self._restore(step)
             if not os.path.lexists(spare := self._file(step.spare)):
                 if not os.path.lexists(self._file(step.path)):
-                    self._note_missing(step.path)
+                    self._note_missing(step.path, targets.get(step.spare, step.spare))
                 continue
             if step.is_moved:  # its spare name is hidden
                 with contextlib.suppress(*_OBSTACLES):
@@ -290,7 +302,7 @@ class TransactionSteps:
         is_respelled = fold_name(str(file)) == fold_name(str(source))
         if status is None or (status.st_size, status.st_mtime_ns) != (step.size, step.modified_ns):
             if at_source is None:
-                self._note_missing(step.spare)
+                self._note_missing(step.spare, step.path)
         elif at_source and status.st_nlink > 1 and os.path.samestat(status, at_source) and not is_respelled:
             file.unlink()  # `rename_to_new` was interrupted while the file had both names
         else:
@@ -329,8 +341,9 @@ class TransactionSteps:
     def _note_changed(self, path: bytes) -> None:
         self.notes[path] = f"{display_path(path)} was changed afterwards, and stays as it is"
 
-    def _note_missing(self, path: bytes) -> None:
-        self.notes[path] = f"{display_path(path)} is not restored: it was changed or removed after the job moved it"
+    def _note_missing(self, path: bytes, moved_to: bytes) -> None:
+        cause = f"it was moved to {display_path(moved_to)}, and then changed or removed"
+        self.notes[path] = f"{display_path(path)} is not restored: {cause}"
 
     def _set_attributes(self, path: bytes, mode: int, modified_ns: int) -> None:
         file = self._file(path)

@@ -151,8 +151,9 @@ class UndoableFiles:
 
     def _plan_keeping(self, transaction: Transaction, file: Path, *, is_replaced: bool) -> None:
         kept = self._journal.name_kept_file(file.parent) if self._journal else b""
-        transaction.taken.append(Taken(os.fsencode(file), kept, is_replaced=is_replaced))
-        self._unpruned_bytes += file.lstat().st_size
+        status = file.lstat()
+        transaction.taken.append(Taken.keeping(os.fsencode(file), kept, status, is_replaced=is_replaced))
+        self._unpruned_bytes += status.st_size
 
 
 def _describe(file: Path, target: Path) -> Placed:

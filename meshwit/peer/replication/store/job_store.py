@@ -38,6 +38,7 @@ from meshwit.peer.replication.store import job_database, job_rows
 from meshwit.peer.replication.valid_records import History
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import make_private_folder
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.file_replacement import replace_file
 from meshwit.system.home import JOBS_FILE
 
@@ -139,6 +140,9 @@ class JobStore:
             )
 
         self._write(work)
+        if roots:  # no other device has them, so after a power cut the job could not continue without this row
+            with contextlib.suppress(OSError):
+                sync_paths([self.path.with_name(f"{FILE}-wal"), self.path.parent])
 
     def jobs(self) -> list[StoredJob]:
         """All jobs, the oldest first."""
