@@ -13,6 +13,7 @@ import msgspec
 
 from meshwit.files.atomic_write import open_atomically
 from meshwit.peer.control.views import JobView
+from meshwit.system.disks.file_sync import sync_paths
 
 FILE: Final = "stream-jobs.msgpack"
 KEPT_S: Final = 30 * 86_400.0
@@ -37,7 +38,16 @@ class StreamSummaries:
 
     def save_soon(self) -> None:
         """Note that a job has changed."""
-        self._timer = self._timer or asyncio.get_running_loop().call_later(SAVE_AFTER_S, self.flush)
+        self._timer = self._timer or asyncio.get_running_loop().call_later(SAVE_AFTER_S, self._save)
+
+    def _save(self) -> None:
+        self.flush()
+        asyncio.get_running_loop().run_in_executor(None, self._sync)
+
+    def _sync(self) -> None:
+        """`meshwit resume` finds an attached command only through this file, also after a power cut."""
+        with contextlib.suppress(OSError):
+            sync_paths([self._file, self._file.parent])
 
     def flush(self) -> None:
         """Write the file if a job has changed."""

@@ -140,9 +140,6 @@ class JobStore:
             )
 
         self._write(work)
-        if roots:  # no other device has them, so after a power cut the job could not continue without this row
-            with contextlib.suppress(OSError):
-                sync_paths([self.path.with_name(f"{FILE}-wal"), self.path.parent])
 
     def jobs(self) -> list[StoredJob]:
         """All jobs, the oldest first."""
@@ -224,6 +221,11 @@ class JobStore:
             job_rows.add_size(db, job, size)
 
         self._write(work)
+        if first == 0:
+            # Later records come again from other devices. But a job without any is not loaded after a power cut,
+            # and only its submitter knows its folders.
+            with contextlib.suppress(OSError):
+                sync_paths([self.path.with_name(f"{FILE}-wal")])
 
     def read(self, job: str, log: LogId, first: int, stop: int, bytes_max: int) -> list[LogRecord]:
         """Records of a log from `first` to before `stop`, up to `bytes_max` but at least one.
