@@ -11,6 +11,7 @@ from PIL import Image
 from playwright.sync_api import expect
 
 from meshwit.plugins.blender.installations import installed_blenders
+from tests.accounts import Account
 from tests.mesh.devices import devices, open_mesh
 from tests.mesh.gallery import CHROMIUM, browser_on, open_page
 from tests.netlab import require_netlab
@@ -33,6 +34,7 @@ def studio(tmp_path_factory, real_blender):
     if not Path(CHROMIUM).exists():
         pytest.skip("needs Chromium")
     with devices(1, folder := tmp_path_factory.mktemp("studio")) as (_, (device,)):
+        device.account = Account()  # a bookmark works only for the peer's user, and the browser runs as root
         device.blender = installed_blenders()[0].command[-1]
         open_mesh([device])
         (folder / "a.wit").write_text("Job:Main() { Pause(3600000); }")
