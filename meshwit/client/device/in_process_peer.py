@@ -30,8 +30,8 @@ else:  # a command that finds a running peer needs none of them
     control_client = lazy_module("meshwit.client.connection.control_client")
     peer_thread = lazy_module("meshwit.client.device.peer_thread")
 
-OTHER_PEER_WITHIN_S: Final = 8.0
-"""Timeout for an unresponsive peer that holds the profile while starting or stopping."""
+OTHER_PEER_WITHIN_S: Final = runtime_file.STARTS_WITHIN_S
+"""The wait for a peer that holds the profile without a runtime file: while it loads its modules, or stops."""
 LOOK_AT_JOBS_EVERY_S: Final = 0.2
 MESSAGE_AT_LOOK: Final = 3
 """Delay the message until this poll: a job may have just finished or gained a standby."""
