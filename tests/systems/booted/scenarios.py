@@ -32,6 +32,8 @@ map to guest = Bad User
 path = /srv/share
 guest ok = yes
 read only = no
+force create mode = 0666
+force directory mode = 0777
 """
 
 
@@ -63,8 +65,8 @@ def parse_lines(output: str) -> list[dict[str, Any]]:
 
 
 def read_checksums(shell: Shell, folder: str) -> dict[str, str]:
-    """Return the checksum of each file below a folder, hidden ones included."""
-    lines = shell.run(f"cd {folder}; find . -type f -exec md5sum {{}} +").splitlines()
+    """Return the checksum of each file below a folder, except those kept for `undo` on another disk than the home."""
+    lines = shell.run(f"cd {folder}; find . -name .meshwit-undo -prune -o -type f -exec md5sum {{}} +").splitlines()
     return {name.removeprefix("./"): checksum for checksum, name in map(str.split, lines)}
 
 
