@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import os
+import site
 import subprocess
 import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="needs pidfd_open of Linux")
+from tests.accounts import ROOT
+
+SYSTEM_PYTHON = f"/usr/bin/python3.{sys.version_info.minor}"
+PYTHON = sys.executable if hasattr(os, "pidfd_open") else SYSTEM_PYTHON
+"""Portable builds of Python lack `pidfd_open`. The system's has it, and in CI its version is the oldest one."""
+
+pytestmark = [
+    pytest.mark.only_in("lowest"),
+    pytest.mark.skipif(sys.platform != "linux" or not os.path.exists(PYTHON), reason="needs pidfd_open of Linux"),
+]
 
 CALLER = """
 import os, random, sys, time, meshwit, psutil
@@ -27,5 +37,6 @@ with meshwit.Executor(max_workers=1, max_tasks_per_child=1) as executor:
 
 
 def test_forks_are_isolated_and_outlive_server(tmp_path):
-    variables = os.environ | {"MESHWIT_HOME": str(tmp_path)}
-    subprocess.run([sys.executable, "-c", CALLER], cwd=tmp_path, env=variables, check=True, timeout=120)
+    packages = os.pathsep.join([str(ROOT), *site.getsitepackages()])
+    variables = os.environ | {"MESHWIT_HOME": str(tmp_path), "PYTHONPATH": packages}
+    subprocess.run([PYTHON, "-c", CALLER], cwd=tmp_path, env=variables, check=True, timeout=120)
