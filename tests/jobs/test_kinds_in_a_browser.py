@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from tests.accounts import COPIES
 from tests.jobs.hooked_blender import hooked_studio, make_shot
 from tests.jobs.item_requests import await_job
 from tests.mesh.gallery import CHROMIUM, browser_on, open_page
@@ -63,6 +64,7 @@ class Visit:
     def __init__(self, studio, kind, pictures):
         work, orders, (home, self.viewer), self.page = studio
         self.kind, self.pictures, self.shell, self.hold = kind, pictures, Shell(work / kind, home), orders / "hold-103"
+        self.shell.variables |= COPIES  # a view would repeat the run that has waited for that file to go
         program = WORK.format(orders=str(orders).replace("/", "%"))
         for name, text in {"work": program, "sweep.wit": SCRIPT, "fit.py": PYTHON.format(work=program)}.items():
             (self.shell.folder / name).write_text(text)

@@ -109,13 +109,13 @@ def test_a_delay_separates_starts_but_not_runs(request, place, tmp_path):
 
 
 def meet(shell, tmp_path, count):
-    """The arguments for runs that end only when all have started. The script hides its shared folder from meshwit."""
+    """The arguments for runs that end only when all have started. They meet in a folder outside their views."""
     (tmp_path / "met").mkdir()
     (shell.folder / "meet.py").write_text(
         f"import os, sys, time\nos.chdir({str(tmp_path / 'met')!r})\nopen(sys.argv[1], 'w').close()\n"
         f"while len(os.listdir()) < {count}: time.sleep(0.1)\n"
     )
-    return f"--timeout 60 python -S meet.py ::: $(seq {count})"
+    return f"--local {tmp_path}/met --timeout 60 python -S meet.py ::: $(seq {count})"
 
 
 @long
