@@ -48,9 +48,12 @@ def skip_as_not_applicable(reason: str) -> NoReturn:
 
 @functools.cache
 def draw_share(root: Path = ROOT) -> int:
-    """Return the share of a commit. It depends on the Python files alone, so an export without Git draws the same."""
+    """Return the share of a commit, which its product code determines.
+
+    So an export without Git draws the same share, and a commit that only repairs a failing test runs that test again.
+    """
     checksum = 0
-    for file in sorted([*root.glob("meshwit/**/*.py"), *root.glob("tests/**/*.py")]):
+    for file in sorted(root.glob("meshwit/**/*.py")):
         checksum = zlib.crc32(file.read_bytes(), checksum)
     return SHARES[checksum % len(SHARES)]
 

@@ -14,6 +14,8 @@ from typing import Final
 from meshwit.lazy import lazy_module
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
+MODE_FOR_SYNC: Final = stat.S_IWUSR if sys.platform == "win32" else stat.S_IRUSR
+"""A file without this permission cannot be opened for syncing."""
 _WRITE_ERRORS: Final = errno.EIO, errno.ENOSPC, errno.EDQUOT
 _SYNC_FILE_RANGE_WRITE: Final = 2
 _BATCH_MIN: Final = 8

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import stat
-import sys
 import time
 import zlib
 from pathlib import Path
@@ -15,7 +13,7 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
-from meshwit.system.disks.file_sync import sync_paths
+from meshwit.system.disks.file_sync import MODE_FOR_SYNC, sync_paths
 from meshwit.system.disks.inherited_modes import inherit_mode, read_default_mode
 from meshwit.system.file_copies import copy_ownership, ignore_refusal
 from meshwit.workspace.commits.journal import FolderJournal
@@ -171,7 +169,7 @@ class TransactionPlan:
                 copy_ownership(self._folder / os.fsdecode(path), file)
             with ignore_refusal():
                 self._set_time(file, change, now)
-            if not change.mode & (stat.S_IWUSR if sys.platform == "win32" else stat.S_IRUSR):
+            if not change.mode & MODE_FOR_SYNC:
                 sync_paths([file])  # with its mode, it can no longer be opened for that
             with ignore_refusal():
                 file.chmod(change.mode)
