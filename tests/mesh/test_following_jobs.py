@@ -16,7 +16,8 @@ pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 
 
 @pytest.mark.long
-def test_run_waits_for_job_needing_local_files(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_restarted", [True, False])
+def test_run_waits_for_job_needing_local_files(tmp_path, monkeypatch, is_restarted):
     (tmp_path / "work").mkdir()
     monkeypatch.chdir(tmp_path / "work")
     (tmp_path / "work" / "held.wit").write_text(WRITES)
@@ -36,7 +37,8 @@ def test_run_waits_for_job_needing_local_files(tmp_path, monkeypatch):
             time.sleep(1)  # its record reaches the standby
             desk.kill()
             wait_for(lambda: "held" in other.job_states(), "the other device holds the job", *made)
-            desk.up("--open")
+            if is_restarted:  # otherwise the command becomes the device's peer
+                desk.up("--open")
             said, _ = run.communicate(timeout=90)
             assert run.returncode == 0, said
             assert (tmp_path / "work" / "held.txt").read_text() == "there"

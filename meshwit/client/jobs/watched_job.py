@@ -152,6 +152,8 @@ class WatchedJob:
                         self._job = self._attach(client)
                         self._held_until = 0.0
                         return True
+                    if client.runtime.for_command and view.submitter_id == client.mesh().me.id:
+                        client.resume_job(self.id)  # unlike that of `meshwit up`, such a peer resumes no job by itself
             except (NoAnswerError, PeerLostError):
                 pass
             except (PeerError, StopIteration):
