@@ -201,7 +201,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     for name in list(sys.modules):
         if (getattr(sys.modules[name], "__file__", None) or "").startswith(str(tmp_path)):
             del sys.modules[name]
-    sys.modules.update(before)
+    # `drjit.auto` replaces itself on first use, and crashes the interpreter if its placeholder is put back.
+    for name, module in before.items():
+        sys.modules.setdefault(name, module)
 
 
 def hide_module(name: str) -> None:
