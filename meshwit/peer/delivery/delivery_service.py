@@ -198,11 +198,18 @@ class DeliveryService:
         await asyncio.gather(self.held.run(), self._start_deliveries())
 
     async def _start_deliveries(self) -> None:
+        checks: dict[str, asyncio.Future[str]] = {}
         while True:
             await self._has_work.wait()
             self._processes = [process for process in self._processes if process.poll() is None]
             for job, pending in list(self._pending.items()):
-                pending.missing_folder = await asyncio.to_thread(describe_missing_folder, pending.terms)
+                # A network drive can hang, and must not hold up the deliveries to other folders.
+                if job not in checks:
+                    checks[job] = asyncio.ensure_future(asyncio.to_thread(describe_missing_folder, pending.terms))
+                    await asyncio.wait([checks[job]], timeout=TICK_S)
+                if not checks[job].done():
+                    continue
+                pending.missing_folder = checks.pop(job).result()
                 if job in self._pending and not pending.missing_folder:
                     with contextlib.suppress(OSError, TrustError):
                         self._start_if_due(job, pending)

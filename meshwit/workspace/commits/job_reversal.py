@@ -92,9 +92,8 @@ class _Reversal:
                 self.missing.append(f"{loss}, so this and all earlier changes stay")
                 return False
             left = {}
-            absent = {
-                step.path for step in transaction.placed if not status_of(journal.folder / os.fsdecode(step.path))
-            }
+            placed = (step.path for step in transaction.placed)
+            absent = {path for path in placed if not os.path.lexists(journal.folder / os.fsdecode(path))}
             if not self._dry_run:
                 journal.mark_undone()
                 left = (

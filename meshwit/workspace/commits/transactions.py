@@ -28,6 +28,7 @@ import msgspec
 
 from meshwit.files.atomic_write import rename_to_new
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.disks.rewritten_files import replace_rewritten
 from meshwit.system.file_copies import ignore_refusal
 from meshwit.system.file_replacement import replace_file
@@ -324,14 +325,17 @@ class TransactionSteps:
         status = status_of(file)
         if status is None or not stat.S_ISREG(status.st_mode) or (added := status.st_size - addition.size) == 0:
             return
-        is_ours = 0 < added <= addition.added
+        is_ours = False
         with file.open("rb") as end:
             end.seek(addition.size)
-            if is_ours and staged.exists():
+            if added == addition.added and checksum_of(end) == addition.checksum:
+                is_ours = True
+                end.seek(addition.size)
+                _stage_again(end, staged, added)
+            elif 0 < added <= addition.added and staged.exists():
+                end.seek(addition.size)
                 with staged.open("rb") as intended:
                     is_ours = _is_part_of(end, intended)
-            elif is_ours:
-                is_ours = added == addition.added and checksum_of(end) == addition.checksum
         if is_ours:
             os.truncate(file, addition.size)
             self._set_attributes(addition.path, -1, addition.modified_ns)
@@ -363,6 +367,15 @@ class TransactionSteps:
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)
+
+
+def _stage_again(tail: BinaryIO, staged: Path, size: int) -> None:
+    """A power cut can leave a truncated tail in place but partly zeroed, and then only a copy identifies it."""
+    if (status := status_of(staged)) is None or status.st_size != size:
+        with contextlib.suppress(OSError):  # an undo must also work on a full disk
+            with staged.open("wb") as copy:
+                shutil.copyfileobj(tail, copy, 1 << 20)
+            sync_paths([staged, staged.parent])
 
 
 def _is_part_of(found: BinaryIO, intended: BinaryIO) -> bool:
