@@ -16,12 +16,14 @@ from snakemake_interface_executor_plugins.executors.real import RealExecutor
 from snakemake_interface_executor_plugins.settings import ExecMode
 
 from meshwit.lazy import lazy_module
+from meshwit.programs.cache_modes import check_mode
 from snakemake_executor_plugin_meshwit.settings import ExecutorSettings
 
 if TYPE_CHECKING:
-    from snakemake_executor_plugin_meshwit import job_preparation, placement
+    from snakemake_executor_plugin_meshwit import job_preparation, placement, workflow_summary
 else:
     job_preparation, placement = lazy_module(f"{__package__}.job_preparation"), lazy_module(f"{__package__}.placement")
+    workflow_summary = lazy_module(f"{__package__}.workflow_summary")
 
 CANCEL_S: Final = 10.0
 """How long cancelled jobs have to end before they are killed."""
@@ -37,6 +39,11 @@ class Executor(RealExecutor):
             raise WorkflowError("the meshwit executor does not support --immediate-submit")
         job_preparation.check_version()
         self._settings = self.executor_settings or ExecutorSettings()
+        try:
+            self._cache_by = check_mode(self._settings.cache_by)
+        except ValueError as reason:
+            raise WorkflowError(f"--meshwit-cache-by: {reason}") from None
+        self._summary = workflow_summary.WorkflowSummary()
         self._devices = placement.WorkflowDevices(self._settings.requires or "")
         self._running: dict[subprocess.Popen[bytes], threading.Thread] = {}
         self._is_cancelled = False
@@ -50,13 +57,14 @@ class Executor(RealExecutor):
             options = self._devices.choose_options(job)
             if shell_command := job_preparation.find_shell_command(job, self.workflow):
                 options += ["--cache"] if self._settings.cache else []
+                options += ["--cache-by", self._cache_by] if self._cache_by else []
             command = shell_command or self.format_job_exec(job)
             job_preparation.prepare_files(job, self.workflow, runs_snakemake=not shell_command)
             self.report_job_submission(submitted)  # writes markers, which must not change under the running job
             process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "meshwit", "exec", "--group", *options, command],
                 stdin=subprocess.DEVNULL,
-                env=os.environ | dict(self.envvars()),
+                env=os.environ | dict(self.envvars()) | self._summary.add_job(),
             )
         except (OSError, ValueError) as reason:
             self._fail(submitted, f"meshwit cannot start it: {reason}")
@@ -94,9 +102,11 @@ class Executor(RealExecutor):
         self.shutdown()
 
     def shutdown(self) -> None:
-        """Wait for all jobs."""
+        """Wait for all jobs, and sum them up."""
         for waiter in self._running.copy().values():
             waiter.join()
+        for line in self._summary.take_lines():
+            self.logger.info(f"meshwit: {line}")
 
     # --- the command that starts Snakemake on a device ---------------------------------------------------------------
 

@@ -22,3 +22,6 @@ class ExecutorSettings(ExecutorSettingsBase):
     cache: bool = field(
         default=False, metadata={"help": "Restore the result of a shell command if nothing that it read has changed."}
     )
+    cache_by: str = field(
+        default="", metadata={"help": "Use the cache, by `content` or by `times`. The first ignores a file's new time."}
+    )

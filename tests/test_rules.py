@@ -118,6 +118,8 @@ CORE_MODULES = (
     "meshwit/peer/jobs/standby_ranking.py",
     "meshwit/workspace/commits/validation.py",
     "meshwit/workspace/commits/rerun_placement.py",
+    "meshwit/workspace/commits/tool_state.py",
+    "meshwit/workspace/file_view/module_searches.py",
     "meshwit/workspace/observations.py",
     *(f"meshwit/programs/run_cache/{name}.py" for name in ("listed_names", "program_traits", "run_settings")),
     "meshwit/peer/exec/pool_core.py",

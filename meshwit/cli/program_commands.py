@@ -10,18 +10,22 @@ from typing import Annotated, Final, TypeAlias
 
 import click
 
-from meshwit.cli.command_line import DescribedCommand, Without
+from meshwit.cli.command_line import DescribedCommand, Option, Without
 from meshwit.client.each.run_streams import Placement
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
+from meshwit.programs.cache_modes import CacheMode
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.workspace.file_view.availability import resolve_local_paths
 
 AttachedOptions: TypeAlias = Annotated[
     JobOptions, Without("at", "after", "every", "detach", "on_end", "borrow", "verify_all", "keep_unchecked", "retries")
+]
+CacheBy: TypeAlias = Annotated[
+    CacheMode | None, Option("--cache-by", help="Use the cache. With `content`, a file's new time alone is no change.")
 ]
 _BROKEN_PIPE: Final = 141
 

@@ -195,7 +195,9 @@ class Stream(abc.ABC):
         elif count < 0:
             self._request_send()
 
-    def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0) -> None:  # noqa: B027 - only a peer lists jobs
+    def report(  # noqa: B027 - only a peer lists jobs
+        self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0, device: str = ""
+    ) -> None:
         """Update the job's progress or log; see `StreamReport`."""
 
     def report_error(self, label: ItemLabel, error: str) -> None:  # noqa: B027 - only a peer lists jobs

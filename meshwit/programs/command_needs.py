@@ -49,6 +49,8 @@ class CommandNeeds:
         program: its first word, unless the shell provides that itself.
         operands: the paths that it names other than as the target of `>` or `>>`.
         programs: all words that it runs by name.
+        outside_paths: all paths and patterns that it names outside the folder, or in their absolute form.
+        texts: its own, and those of its functions and scripts.
     """
 
     def __init__(
@@ -71,6 +73,8 @@ class CommandNeeds:
         self.operands: set[str] = set()
         self.programs: dict[str, None] = {}
         self.outside = ""
+        self.outside_paths: set[str] = set()
+        self.texts: list[str] = []
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
         self._arguments = {str(place): value for place, value in enumerate(values[:9], 1)}
@@ -85,6 +89,7 @@ class CommandNeeds:
             name: self._environment[name] for name in re.findall(r"\$\{?#?(\w+)", code) if name in self._environment
         }
         self.variables |= used
+        self.texts.append(code)
         words = ShellScanner(used | self._arguments | {"PWD": str(self._folder)}).feed(code).words()
         for before, word in zip([Word(), *words], words, strict=False):
             self._take(word)
@@ -138,7 +143,10 @@ class CommandNeeds:
             return []
         if self._local and f"{os.path.expanduser(known)}/".startswith(self._local):
             return []
-        self.names_device |= known.startswith(("/dev/", "/proc/", "/sys/"))
+        self.names_device |= known.startswith(("/dev/", "/proc/", "/sys/")) or text in ("/dev", "/proc", "/sys")
+        if known.startswith(("/", "~", "..")):
+            home = self._environment.get("HOME", "~") if known.startswith("~/") else known[0]
+            self.outside_paths.add(home + known[1:] + "*" * (UNKNOWN in text))
         if root := re.match(r"~[^/]*|/[^/]+|/$|[A-Za-z]:/", known):  # it does not exist for `sed /x/d`
             if self._has_top(root[0]):
                 self.outside = self.outside or known

@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 
+import msgspec
 from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
@@ -16,8 +17,13 @@ from meshwit.programs.run_preparation import CallerFolder, CommandOptions
 from meshwit.workspace.ahead.manifest import CallerTraits
 from meshwit.workspace.ahead.stand_in import StandIn, is_system_path
 from meshwit.workspace.entries import Entries
+from meshwit.workspace.file_view.queries import CallerProfile
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    NO_ROOTS,
+    PathRoots,
+)
 from meshwit.workspace.paths import display_path
 
 
@@ -33,6 +39,16 @@ class AwayFolder(CallerFolder):
     def traits(self) -> CallerTraits:
         """Those that the submitter has sent."""
         return self._stand_in.traits
+
+    @cached_property
+    def roots(self) -> PathRoots:
+        """Those that the submitter has sent, within the stand-in."""
+        profile = self._stand_in.profile
+        sent = msgspec.msgpack.decode(profile, type=CallerProfile).roots if profile else None
+        return (sent or NO_ROOTS).move_below(self._stand_in.root)
+
+    def _list_named(self, needs: CommandNeeds) -> list[bytes]:
+        return [self._stand_in.root + path if path.startswith(b"/") else path for path in super()._list_named(needs)]
 
     def may_send(self, paths: Sequence[bytes]) -> bool:
         """See `CallerFolder`."""
@@ -71,6 +87,8 @@ class AwayFolder(CallerFolder):
             listings={root + path: listing for path, listing in observed.listings.items()},
             shared_folders=[root + path for path in observed.shared_folders],
             opened_folders={root + path for path in observed.opened_folders},
+            revised={root + path for path in observed.revised},
+            omitted={root + path if path.startswith(b"/") else path: why for path, why in observed.omitted.items()},
         )
         return replace(reply, observations=observed, changes=_move(reply.changes, b"/", root + b"/"))
 

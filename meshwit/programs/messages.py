@@ -140,6 +140,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         why_in_place: completes "it ...", if the caller's device could not copy the folder.
         missing_locales: the caller's locales that the device replaced by a neutral one.
         is_unguarded: it ran in a view on another device that does not notice connections to `localhost`.
+        is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
     """
 
     exit_code: int = 0
@@ -164,6 +165,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     was_group_killed: bool = False
     inputs: InputTrace | None = None
     is_unguarded: bool = False
+    is_borrowed: bool = False
 
     @property
     def status(self) -> int:

@@ -39,6 +39,7 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
     view: ViewTerms | None
     is_unrestricted: bool
     cache: bool = False
+    cache_by: str = ""
 
     @cached_property
     def template(self) -> Template:
@@ -51,7 +52,12 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
         """Those of every run."""
         include = list(map(os.fsdecode, self.include))
         return CommandOptions(
-            include, self.variables, timeout_s=self.timeout_s, local_paths=self.local_paths, cache=self.cache
+            include,
+            self.variables,
+            timeout_s=self.timeout_s,
+            local_paths=self.local_paths,
+            cache=self.cache,
+            cache_by=self.cache_by,
         )
 
 

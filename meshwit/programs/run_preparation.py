@@ -16,6 +16,7 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.model.display_text import one_line
 from meshwit.model.job_variables import folder_variables
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import Packed, RunRequest, pack
@@ -23,12 +24,17 @@ from meshwit.programs.missing_programs import list_programs, select_installed
 from meshwit.programs.run_variables import SentVariables
 from meshwit.programs.snaps import select_snaps
 from meshwit.system import SYSTEM
+from meshwit.workspace.attempt_log import NO_CACHE, CacheUse
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.copies.parent_folders import describe_lineage, list_project_settings
 from meshwit.workspace.copies.snapshots import FolderSnapshot, FolderView, NotPortableError
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience, FolderListing
+from meshwit.workspace.path_kinds import (
+    PathRoots,
+    find_roots,
+)
 from meshwit.workspace.paths import display_path
 
 if TYPE_CHECKING:
@@ -53,6 +59,7 @@ class CommandOptions(NamedTuple):
         local_paths: these are each device's own.
         cache: restore the result of an earlier run whose inputs were the same, instead of running.
         pipes_stdin: input arrives through a pipe, instead of as a file.
+        cache_by: a `CacheMode`; if it is empty, the variables decide.
     """
 
     include: Sequence[str] = ()
@@ -63,6 +70,7 @@ class CommandOptions(NamedTuple):
     local_paths: tuple[bytes, ...] = ()
     cache: bool = False
     pipes_stdin: bool = True
+    cache_by: str = ""
 
 
 class PreparedRun(NamedTuple):
@@ -75,7 +83,8 @@ class PreparedRun(NamedTuple):
         patterns: those of its command.
         why_in_place: completes "it ...", if that was not asked for.
         append_only, overwritten: see `Attempt`.
-        wants_cache: see `CommandOptions.cache`.
+        wants_cache, cache_by, requested_variables: see `CommandOptions`.
+        named: the paths and patterns that its command names, which are data wherever they are.
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
         title: names it in `meshwit explain`.
     """
@@ -94,8 +103,11 @@ class PreparedRun(NamedTuple):
     patterns: Sequence[bytes] = ()
     wants_cache: bool = False
     restored: Packed | None = None
-    miss: str = ""
+    miss: CacheUse = NO_CACHE
     title: str = ""
+    cache_by: str = ""
+    requested_variables: Sequence[str] = ()
+    named: Sequence[bytes] = ()
 
     @property
     def is_private(self) -> bool:
@@ -251,7 +263,19 @@ class CallerFolder:
             has_view=has_view,
             patterns=list(map(os.fsencode, needs.patterns)),
             wants_cache=options.cache and self.has_cache,
+            title=one_line(display_path(os.fsencode(" ".join(values[:20]))), 100),
+            cache_by=options.cache_by,
+            requested_variables=options.variables,
+            named=self._list_named(needs),
         )
+
+    @cached_property
+    def roots(self) -> PathRoots:
+        """Where the caller has its software and tool state."""
+        return find_roots(self._environment)
+
+    def _list_named(self, needs: CommandNeeds) -> list[bytes]:
+        return list(map(os.fsencode, (*needs.paths, *needs.append_only, *needs.patterns, *needs.outside_paths)))
 
     def request_leftovers(self) -> Packed:
         """A request for the new files of this job's interrupted runs. A peer of an earlier release does nothing."""

@@ -6,8 +6,9 @@ import contextlib
 import os
 import re
 import stat
-from collections import ChainMap, Counter
+from collections import ChainMap
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -15,11 +16,13 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.model.display_text import list_some
+from meshwit.programs.borrowed_runs import BorrowedRuns
 from meshwit.programs.error_messages import find_refusal
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
-from meshwit.workspace.attempt_log import AttemptLog, CacheUse
+from meshwit.workspace.attempt_log import AttemptLog, CacheUse, LoggedAttempt
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.rerun_placement import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.commits.validation import (
@@ -32,6 +35,7 @@ from meshwit.workspace.commits.validation import (
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
     CopyFindings,
+    Entries,
     EntryKind,
     PathEntry,
     open_content,
@@ -40,7 +44,11 @@ from meshwit.workspace.entries import (
 from meshwit.workspace.file_view.availability import UNGUARDED_NOTE
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+)
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
+from meshwit.workspace.wasted_work import WastedWork
 
 if TYPE_CHECKING:
     from meshwit.programs.run_cache import job_cache
@@ -72,7 +80,9 @@ class Settlement:
     """Ends the attempts of one job, one at a time.
 
     Attributes:
-        uncached: the successful runs that the cache could not store, by the cause.
+        waste: the repeats and cache misses so far.
+        borrowed: what is known for the replies of lenders.
+        on_attempt: called with each attempt that has ended.
         policy: what has been learned about the job.
         has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
         trusts_view_failures: a run that fails in a view is not repeated to check that.
@@ -86,7 +96,9 @@ class Settlement:
         self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
-        self.uncached: Counter[str] = Counter()
+        self.waste, self.borrowed = WastedWork(), BorrowedRuns()
+        self.on_attempt: Callable[[LoggedAttempt], object] = lambda _: None
+        self._reported_edits: set[bytes] = set()
         self._unguarded: set[str] = set()
         self._cache: job_cache.JobCache | None = None
 
@@ -149,6 +161,12 @@ class Settlement:
         self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord], item: int
     ) -> SettledRun | RunCourse | str:
         policy, attempt = self.policy, self._describe(run, reply)
+        # A restored result costs nothing to discard. Runs in place are tasks too, but their changes look like edits.
+        accepts_edits = not (run.restored or self.has_runs_in_place or self._reserved)
+        attempt = attempt._replace(
+            kinds=PathKinds(self._real_folder, self._folder.roots, run.named, reply.changes),
+            accepts_edits_after_ns=0 if accepts_edits else None,
+        )
         failure = self._identify_failure(run, reply)
         summary = msgspec.structs.replace(
             reply,
@@ -175,23 +193,24 @@ class Settlement:
                 DiscardReason.CONFLICT, f"changed {display_path(reserved[0])}, as other runs do", reserved
             )
         else:
-            try:
-                outcome = self.destination.apply(attempt, label, record(summary))
-            except FileNotFoundError as reason:  # another device may name a blob that it never sent
-                outcome = Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
+            outcome = self._apply(attempt, reply, label, record(summary))
+        log = partial(self._log.add, item, reply.device, attempt, seconds=reply.seconds, title=run.title)
         if isinstance(outcome, Discard):
-            use = CacheUse(is_hit=bool(run.restored))
-            self._log.add(item, reply.device, attempt, outcome.detail, cache=use, title=run.title)
+            logged = log(outcome, cache=CacheUse(is_hit=bool(run.restored)))
             if run.restored:  # nothing has run, so this is no repeat
                 return run.course._replace(may_restore=False, cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
                 return f"{NOT_APPLIED}: it {outcome.detail}{_REMEDIES.get(outcome.reason, '')}"
+            self._note(logged)
             if outcome.reason is DiscardReason.CONFLICT:
                 self._folder.refresh()
                 self._reserved.update(outcome.paths if course.place is RunPlace.IN_PLACE else ())
             return course
-        use = CacheUse(is_hit=bool(run.restored), miss=run.miss, obstacle=self._store(entry, reply))
-        self._log.add(item, reply.device, attempt, cache=use, title=run.title)
+        if outcome.edits and entry:
+            entry = f"used {display_path(outcome.edits[0])}, which changed meanwhile"
+        obstacle = entry if isinstance(entry, str) else job_cache.store_run(entry)
+        use = msgspec.structs.replace(run.miss, is_hit=bool(run.restored), obstacle="" if reply.failure else obstacle)
+        self._note(log(cache=use))
         if (run.in_place and not attempt.observations) or reply.why_in_place:
             self.has_runs_in_place |= run.course.place is not RunPlace.IN_PLACE  # those are alone
             self.destination.note_work_in_place()
@@ -205,14 +224,27 @@ class Settlement:
             return ""
         if attempt.observations is None or not attempt.is_trusted:
             return "had no file view"
-        return self._cache.describe(run, reply) if self._cache else "has variables that its job's leader does not know"
+        if self._cache is None or attempt.kinds is None:
+            return "has variables that its job's leader does not know"
+        return self._cache.describe(run, reply, attempt.kinds)
 
-    def _store(self, entry: CachedRun | str, reply: RunReply) -> str:
-        """Returns why a run that counts is not cached."""
-        obstacle = entry if isinstance(entry, str) else job_cache.store_run(entry)
-        if obstacle and not reply.failure:
-            self.uncached[obstacle] += 1
-        return obstacle
+    def _apply(
+        self, attempt: Attempt, reply: RunReply, label: str, record: CompletionRecord
+    ) -> AppliedAttempt | Discard:
+        if not reply.is_borrowed:
+            self.borrowed.learn(attempt)
+        elif isinstance(adapted := self.borrowed.adapt(attempt, self._list_headless), Discard):
+            return adapted
+        else:
+            attempt = adapted
+        try:
+            return self.destination.apply(attempt, label, record)
+        except FileNotFoundError as reason:  # another device may name a blob that it never sent
+            return Discard(DiscardReason.UNUSABLE, f"returned changes that cannot be read ({reason.strerror})")
+
+    def _note(self, logged: LoggedAttempt) -> None:
+        self.waste.add(logged)
+        self.on_attempt(logged)
 
     def _check_view(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
         """Find the results that are due to a view, although it has reported no fault."""
@@ -223,7 +255,8 @@ class Settlement:
         may_repeat = self.policy.allows_repeats and not self.policy.requires_view
         if reply.failure and may_repeat and (refusal := find_refusal(self._read_errors(reply))):
             return Discard(DiscardReason.NO_VIEW, f'failed in a view with "{refusal}"')
-        if run.in_place and self.has_runs_in_place and (updated := attempt.findings.read):
+        updated = [path for path in attempt.findings.read or () if attempt.kinds and attempt.kinds.is_data(path)]
+        if run.in_place and self.has_runs_in_place and updated:
             return Discard(DiscardReason.NO_VIEW, f"updated {display_path(updated[0])}, while other runs work in place")
         return None
 
@@ -231,23 +264,24 @@ class Settlement:
         is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy
         is_served = run.audience is Audience.OWNER or reply.proof == derive_view_proof(self._folder.secret)
         observed.folder = self._real_folder
+        appended = policy.files_with(FileUse.APPEND) if policy.allows_repeats else self._list_headless(reply.changes)
         return Attempt.in_view(reply.changes, observed)._replace(
             is_home=is_home,
             is_trusted=is_home or is_served or (run.is_pinned and run.has_view),
             is_finished=not (reply.timed_out or reply.signal),
             replaceable=run.course.replaceable,
             known=KnownUses(
-                appended=policy.files_with(FileUse.APPEND) if policy.allows_repeats else self._list_headless(reply),
+                appended=appended,
                 overwritten=policy.files_with(FileUse.OVERWRITE),
                 filled=policy.files_with(FileUse.FILL),
                 patterns=run.patterns,
             ),
         )
 
-    def _list_headless(self, reply: RunReply) -> set[bytes]:
+    def _list_headless(self, changes: Entries) -> set[bytes]:
         """Without a repeat: the appends that do not begin with the first line of their file, as a header would."""
         found: set[bytes] = set()
-        for path, change in reply.changes.items():
+        for path, change in changes.items():
             if change.kind is EntryKind.APPENDED and change.content is not None:
                 file = self._folder.folder / os.fsdecode(path)
                 with contextlib.suppress(OSError), open_content(change.content, self._folder.store) as added:
@@ -301,6 +335,14 @@ class Settlement:
                 f"it deleted {display_path(deleted)} and left no file of a similar name; `meshwit undo` restores it"
             )
             warnings.append(ActivityWarning("file-deleted", message))
+        observed, kinds = attempt.observations, attempt.kinds
+        read = {
+            path for path in applied.edits if observed and observed.was_read(path) and kinds and kinds.is_data(path)
+        }
+        if edited := sorted(read - self._reported_edits):
+            self._reported_edits.update(edited)
+            message = f"{list_some(list(map(display_path, edited)))} changed after the run had begun; its result counts"
+            warnings.append(ActivityWarning("file-edited", message))
         if reply.is_unguarded and reply.device not in self._unguarded:
             self._unguarded.add(reply.device)
             warnings.append(ActivityWarning("localhost-differs", f"{reply.device} {UNGUARDED_NOTE}"))

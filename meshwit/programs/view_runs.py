@@ -37,6 +37,9 @@ from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, N
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    find_roots,
+)
 
 IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0
@@ -87,7 +90,7 @@ class _KeptView:
                 view = self._mount(job, link, host.scratch, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
                     self._source.link, self._source.may_give_back = link, not request.is_final
-                view.begin(job.caller.folder, (request.job, request.snapshot))
+                view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
                 return self._run(_adapt(program, job), view, job, link)
             except BaseException:
@@ -101,7 +104,8 @@ class _KeptView:
         if self._job is None or self._job.key != key:
             if home is not None:
                 folder, shell = os.path.realpath(os.fsencode(home)), find_shell(program.variables.get("PATH"))
-                caller = CallerProfile(_HOME, os.geteuid(), os.getegid(), folder, shell, {})
+                roots = find_roots(program.variables)
+                caller = CallerProfile(_HOME, os.geteuid(), os.getegid(), folder, shell, {}, roots=roots)
             else:
                 assert link is not None
                 described = link.ask(DescribeCaller()).caller

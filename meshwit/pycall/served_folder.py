@@ -22,6 +22,9 @@ from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+)
 from meshwit.workspace.paths import display_path, join_inside
 
 SENT_BYTES_MAX: Final = 2 * 10**9
@@ -143,6 +146,7 @@ class ServedFolder:
     def _commit(self, query: Commit) -> FolderAnswer:
         appended = {path for path, entry in query.entries.items() if entry.kind is EntryKind.APPENDED}
         attempt = Attempt(query.entries, query.seen, keeps_conflicts=query.label is not None, append_only=appended)
+        attempt = attempt._replace(kinds=PathKinds(os.fsencode(self._folder), changed=query.entries))
         if isinstance(outcome := self._destination.apply(attempt, query.label or ""), Discard):
             raise NotPortableError(outcome.detail)
         return FolderAnswer(conflicts=outcome.conflicts)

@@ -38,6 +38,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
         gpu_memory_bytes: the task takes this much of each of its GPUs, and shares them with other such tasks.
         named: names and amounts, sorted.
         tasks_per_slot: this many programs may share a slot. A worker may allow fewer, and older ones allow one.
+        threads: it may use this many of the cores that are free when its step opens, without taking them.
     """
 
     cores: int = 0
@@ -46,6 +47,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
     gpu_memory_bytes: int = 0
     named: tuple[tuple[str, int], ...] = ()
     tasks_per_slot: int = 0
+    threads: int = 0
 
     def __post_init__(self) -> None:
         if min(self.cores, self.memory_bytes, self.gpus, self.gpu_memory_bytes, *dict(self.named).values()) < 0:

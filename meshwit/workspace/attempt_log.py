@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from meshwit.files.eviction import DAY_S, RECENT_S, CacheEntry, scan_files
 from meshwit.model.display_text import count_text
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.undo import KEPT_DAYS
-from meshwit.workspace.commits.validation import Attempt
+from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.observations import Dependence, ListingUse
 from meshwit.workspace.paths import display_path, is_bytecode
@@ -23,15 +24,25 @@ PATHS_MAX: Final = 100
 """Of each kind and attempt. Those in the job's folder come first."""
 BYTES_MAX: Final = 20 * 10**6
 """Of one job. Beyond it, only discarded attempts and the causes of cache misses are added."""
+WORKFLOW_VARIABLE: Final = "MESHWIT_WORKFLOW_STEP"
+"""A workflow tool sets it to `LOG:NUMBER` for `meshwit exec`, which then adds its attempts to that log too."""
 _CHANGES: Final = {EntryKind.ABSENT: "deleted", EntryKind.APPENDED: "appended to"}
 
 
 class CacheUse(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What the run cache did for an attempt. `obstacle` says why it was not stored, and completes "it ..."."""
+    """What the run cache did for an attempt.
+
+    Attributes:
+        miss: the cause of a miss, which may concern a `path`.
+        obstacle: why it was not stored; it completes "it ...".
+        is_by_times: the miss would have been a hit by content.
+    """
 
     is_hit: bool = False
     miss: str = ""
     obstacle: str = ""
+    path: str = ""
+    is_by_times: bool = False
 
     def describe(self) -> Iterator[str]:
         """Phrases that follow the name of a run."""
@@ -41,7 +52,7 @@ class CacheUse(msgspec.Struct, frozen=True, omit_defaults=True):
             yield f"was not cached, because it {self.obstacle}"
 
 
-_NO_CACHE: Final = CacheUse()
+NO_CACHE: Final = CacheUse()
 
 
 class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -50,7 +61,8 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         repeated_because: completes "it ..."; empty if it counted.
         paths: by what it did with them, how many there were, and some of them.
-        title: for an item whose number means nothing to the user, such as a recipe.
+        title: its input, recipe or rule.
+        reason, path: the name of its `DiscardReason`, and the file concerned.
     """
 
     item: int
@@ -58,13 +70,11 @@ class LoggedAttempt(msgspec.Struct, frozen=True, omit_defaults=True):
     has_view: bool
     repeated_because: str = ""
     paths: dict[str, tuple[int, list[str]]] = {}
-    cache: CacheUse = _NO_CACHE
+    cache: CacheUse = NO_CACHE
     title: str = ""
-
-    @property
-    def name(self) -> str:
-        """That of its item."""
-        return f"item {self.item} ({self.title})" if self.title else f"item {self.item}"
+    reason: str = ""
+    path: str = ""
+    seconds: float = 0.0
 
     def describe(self) -> Iterator[str]:
         """Lines for people."""
@@ -93,19 +103,28 @@ class AttemptLog:
         item: int,
         device: str,
         attempt: Attempt,
-        repeated_because: str = "",
+        discard: Discard | None = None,
         *,
-        cache: CacheUse = _NO_CACHE,
+        seconds: float = 0.0,
+        cache: CacheUse = NO_CACHE,
         title: str = "",
-    ) -> None:
+    ) -> LoggedAttempt:
         """Note how an attempt has ended."""
-        is_brief = self._size > BYTES_MAX and not repeated_because
-        if is_brief and not (cache.miss or cache.obstacle):
-            return
+        is_brief = self._size > BYTES_MAX and discard is None
         paths = {} if is_brief else {use: _shorten(found) for use, found in _group_paths(attempt).items() if found}
         logged = LoggedAttempt(
-            item, device, bool(attempt.observations), repeated_because, paths=paths, cache=cache, title=title
+            item, device, bool(attempt.observations), paths=paths, cache=cache, title=title, seconds=seconds
         )
+        if discard is not None:
+            path = display_path(discard.paths[0]) if discard.paths else ""
+            logged = replace(logged, repeated_because=discard.detail, reason=discard.reason.name, path=path)
+        if is_brief and not (cache.miss or cache.obstacle):
+            return logged
+        self.write(logged)
+        return logged
+
+    def write(self, logged: LoggedAttempt) -> None:
+        """Append a record. Several processes may do so at once."""
         data = msgspec.msgpack.encode(logged)
         with contextlib.suppress(OSError):
             if not self._size:
@@ -151,16 +170,8 @@ def find_logged_job(start: str) -> str:
     return ""
 
 
-def explain_attempts(job: str, item: int | None) -> list[str]:
-    """The attempts of an item; without one, why items were repeated or missed the cache."""
-    lines: list[str] = []
+def read_attempts(job: str) -> Iterator[LoggedAttempt]:
+    """Yield the attempts of a job, as far as they can be read."""
     with contextlib.suppress(OSError, msgspec.MsgspecError), (_log_folder() / job).open("rb") as file:
         while size := int.from_bytes(file.read(4), "little"):
-            attempt = msgspec.msgpack.decode(file.read(size), type=LoggedAttempt)
-            if attempt.item == item:
-                lines += attempt.describe()
-            elif item is None and attempt.repeated_because:
-                lines.append(f"{attempt.name} was repeated, because it {attempt.repeated_because}")
-            elif item is None:
-                lines += (f"{attempt.name} {phrase}" for phrase in attempt.cache.describe())
-    return lines
+            yield msgspec.msgpack.decode(file.read(size), type=LoggedAttempt)

@@ -21,7 +21,9 @@ from typing import Final, TypeAlias
 
 from meshwit.files.text_encodings import decode_text
 from meshwit.lazy import lazy_module
-from meshwit.workspace.paths import CACHE_FOLDER
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+)
 
 _pathspec = lazy_module("pathspec")
 
@@ -95,6 +97,7 @@ class FolderListing:
 
     def __init__(self, folder: Path, audience: Audience = Audience.OTHERS) -> None:
         self._folder, self._audience = folder, audience
+        self._kinds = PathKinds(os.fsencode(folder))
         self.is_ignored: Callable[[str], bool] = lambda _: False
         if audience < Audience.HOME and (file := folder / IGNORE_FILE).exists():
             lines = decode_text(file.read_bytes(), "utf-8, windows-1252", IGNORE_FILE).splitlines()
@@ -218,18 +221,24 @@ class FolderListing:
     def _scan(self, path: str) -> Listing:
         found = {}
         prefix = "" if path == "." else f"{path}/"
-        skipped = () if self._audience >= Audience.HOME else (CACHE_FOLDER,)
+        # The tools on another device build their own state. A folder of it is listed only if a command names it.
+        skips_state = self._audience < Audience.HOME and not self._is_tool_state(path)
         with os.scandir(self._folder / path) as entries:
             for entry in entries:
-                if entry.name not in skipped and not is_internal_name(entry.name):
+                if not (is_internal_name(entry.name) or (skips_state and self._is_tool_state(prefix + entry.name))):
                     with contextlib.suppress(FileNotFoundError):
                         found[prefix + entry.name] = entry.stat(follow_symlinks=False)
         return dict(sorted(found.items()))
+
+    def _is_tool_state(self, path: str) -> bool:
+        return path != "." and self._kinds.is_tool_state(os.fsencode(path))
 
     def _ignores(self, path: str, status: os.stat_result) -> bool:
         return self.is_ignored(path + "/" * stat.S_ISDIR(status.st_mode))
 
     def _is_private(self, path: str, status: os.stat_result) -> bool:
         """Hidden files may hold secrets, and a virtual environment works only where it is."""
+        if self._audience >= Audience.HOME and self._is_tool_state(path):  # a guard there would cost a repeat
+            return False
         is_environment = stat.S_ISDIR(status.st_mode) and os.path.exists(self._folder / path / "pyvenv.cfg")
         return is_environment or os.path.basename(path).startswith(".")

@@ -15,7 +15,12 @@ import msgspec
 
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.paths import is_bytecode, remove_tree, status_of
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+    classify_by_names,
+    is_by_product,
+)
+from meshwit.workspace.paths import remove_tree, status_of
 
 KEPT_S: Final = 120.0
 """How long other processes leave such a copy alone after they have first noticed it."""
@@ -110,9 +115,10 @@ def collect_leftovers(parent: Path, job: str, packer: ContentPacker) -> Entries:
             remove_tree(file.parent)
     for file in sorted(parent.glob(f"workspace-*-*/{_NAMES}")):
         names = {name.file: name for name in _read_names(file) if name.job == job}
+        kinds = classify_by_names({name.path for name in names.values()})
         for name in names.values():
-            is_of_tool = name.path.startswith(b"/") and (b"/." in name.path or name.path.startswith(b"/tmp/"))
-            if not (name.inherited or is_of_tool or is_bytecode(name.path)) and (found := status_of(name.file)):
+            is_result = not (kinds.is_tool_state(name.path) or is_by_product(name.path))
+            if is_result and not name.inherited and (found := status_of(name.file)):
                 content = packer.file(Path(os.fsdecode(name.file)), found.st_size)
                 entries[name.path] = PathEntry(EntryKind.FILE, content, name.mode & 0o777)
         if names:
@@ -127,10 +133,11 @@ def _read_names(file: Path) -> Iterator[_WrittenName]:
 
 
 def _find_written(folder: bytes, began_ns: int) -> Iterator[tuple[bytes, os.stat_result]]:
+    kinds = PathKinds(folder)
     for parent, _, names in os.walk(folder):
         for name in names:
             status = os.lstat(file := os.path.join(parent, name))
             path = os.path.relpath(file, folder).replace(os.fsencode(os.sep), b"/")
             is_placeholder = status.st_size and not getattr(status, "st_blocks", 1)
             if stat.S_ISREG(status.st_mode) and status.st_mtime_ns >= began_ns:
-                yield from () if is_placeholder or is_bytecode(path) else [(path, status)]
+                yield from () if is_placeholder or kinds.is_tool_state(path) else [(path, status)]

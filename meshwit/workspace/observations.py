@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
-from meshwit.workspace.paths import is_bytecode, is_code
+from meshwit.workspace.paths import is_code
 
 MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES, HAS_CAPABILITIES = 1, 2, 4, 8, 16, 32
 """The bits of `FileStatus.rights`. The first three are those of access(2)."""
@@ -123,6 +123,9 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         folder: its working directory. Changes below it have relative paths, and all others absolute ones.
         shared_folders: it made these in a way that accepts an existing folder, as `mkdir -p` does.
         fault: the first one; the attempt does not count.
+        revised: it went on with a later state of these paths than it first found.
+        possible_locks: paths by which it may have kept other programs away from its files.
+        omitted: changes that the view took for tool state and could not send, each with the fault if it is data.
     """
 
     folder: bytes = b""
@@ -131,6 +134,9 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
     shared_folders: list[bytes] = []
     opened_folders: set[bytes] = set()
     fault: ViewFault | None = None
+    revised: set[bytes] = set()
+    possible_locks: set[bytes] = set()
+    omitted: dict[bytes, ViewFault] = {}
 
     def shorten(self, path: bytes) -> bytes:
         """An absolute path in the form that changes have."""
@@ -193,35 +199,38 @@ class CurrentFiles(NamedTuple):
     names: Callable[[bytes], Iterable[bytes]]
 
 
+class OutdatedPath(NamedTuple):
+    """A path that an attempt has `used`. The `cause` is the same path, or for a listing the entry that has changed."""
+
+    used: bytes
+    cause: bytes
+
+
 def find_outdated(
     observed: TaskObservations, changes: Mapping[bytes, PathEntry], known: KnownUses, now: CurrentFiles
-) -> list[bytes]:
+) -> list[OutdatedPath]:
     """The paths on which an attempt depends and that have changed since, in the form that changes have."""
     outdated = []
     shared = set(observed.shared_folders)
     for path, seen in observed.paths.items():
         status = now.status(path)
-        if (status and status.version) != (seen.status and seen.status.version):
+        if (status and status.version) != (seen.status and seen.status.version) or path in observed.revised:
             short = observed.shorten(path)
             change = changes.get(short)
             is_known = path in shared or (change is not None and short in known.select(change.kind))
-            if not _is_harmless(path, seen, status, change, is_known=is_known):
-                outdated.append(short)
+            if not _is_harmless(seen, status, change, is_known=is_known):
+                outdated.append(OutdatedPath(short, short))
     for path, listing in observed.listings.items():
         status = now.status(path)
         if listing.use is ListingUse.IMPORT or (status and status.changed_ns == listing.changed_ns):
             continue
-        if next(_find_relevant(observed, path, set(now.names(path)), known), None) is not None:
-            outdated.append(observed.shorten(path))
+        for name in _find_relevant(observed, path, set(now.names(path)), known):
+            outdated.append(OutdatedPath(observed.shorten(path), observed.shorten(path.rstrip(b"/") + b"/" + name)))
     return outdated
 
 
-def _is_harmless(
-    path: bytes, seen: Observation, now: FileStatus | None, change: PathEntry | None, *, is_known: bool
-) -> bool:
+def _is_harmless(seen: Observation, now: FileStatus | None, change: PathEntry | None, *, is_known: bool) -> bool:
     before, kind = seen.status, now and stat.S_IFMT(now.mode)
-    if is_bytecode(path):
-        return True
     if change is None:
         return (
             seen.dependence is Dependence.NAME
@@ -229,7 +238,7 @@ def _is_harmless(
             and stat.S_IFMT(before.mode) == kind != stat.S_IFLNK
         )
     if change.kind is EntryKind.FOLDER:
-        return kind == stat.S_IFDIR and (before is not None or is_known or b"/.cache/" in path + b"/")
+        return kind == stat.S_IFDIR and (before is not None or is_known)
     if change.kind is EntryKind.APPENDED:
         is_blind = seen.dependence is Dependence.NAME or (seen.dependence is Dependence.EMPTINESS and is_known)
         return is_blind and kind == stat.S_IFREG
@@ -243,7 +252,7 @@ def _is_harmless(
 def _find_relevant(observed: TaskObservations, folder: bytes, names: set[bytes], known: KnownUses) -> Iterator[bytes]:
     listing = observed.listings[folder]
     seen = set(listing.names.split(b"/")) - {b""}
-    changed = (name for name in seen ^ names if not is_bytecode(name))
+    changed = iter(seen ^ names)
     if listing.use is ListingUse.WHOLE:
         return changed
     patterns = _patterns_in(folder, map(observed.lengthen, known.patterns))

@@ -12,7 +12,7 @@ import msgspec
 from meshwit.bench.cores import usable_cores
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
-from meshwit.cli.program_commands import unify_exit_codes
+from meshwit.cli.program_commands import CacheBy, unify_exit_codes
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each import detaching
@@ -73,7 +73,7 @@ class EachCommand(DescribedCommand):
         "Splitting stdin or a file": "--pipe --pipepart --block --recstart --recend",
         "Building the command": "-N -n -L -X -m -I --plus --quote",
         "Output": "--keep-order --tag --tagstring --linebuffer --ungroup -v --verbose --results --collect --out --json",
-        "Files and environment": "--with --local --env --in-place --cache --plan",
+        "Files and environment": "--with --local --env --in-place --cache --cache-by --plan",
         "Failures": "--halt --joblog --resume --resume-failed --no-repeat --duplicates",
     },
 )
@@ -164,6 +164,7 @@ def each(
     ] = None,
     in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
     cache: Annotated[bool, Option("--cache", help="Restore a run's result if nothing it read has changed.")] = False,
+    cache_by: CacheBy = None,
     no_repeat: Annotated[
         bool, Option("--no-repeat", help="Fail a run instead of repeating it: for commands with side effects.")
     ] = False,
@@ -212,7 +213,8 @@ def each(
             parse_timeout(queue),
             allows_repeats=not no_repeat,
             local_paths=resolve_local_paths(local or ()),
-            cache=cache,
+            cache=cache or bool(cache_by),
+            cache_by=cache_by or "",
         )
         needs = parse_needs(queue) or StreamNeeds()
         sources = InputOptions(

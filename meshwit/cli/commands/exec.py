@@ -3,7 +3,13 @@
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.program_commands import AttachedOptions, ProgramCommand, parse_attached_options, unify_exit_codes
+from meshwit.cli.program_commands import (
+    AttachedOptions,
+    CacheBy,
+    ProgramCommand,
+    parse_attached_options,
+    unify_exit_codes,
+)
 from meshwit.client.launching.invocation import current_invocation
 from meshwit.client.launching.single_command import run_command
 from meshwit.model.job_options import NO_OPTIONS
@@ -17,6 +23,7 @@ def execute(
     cache: Annotated[
         bool, Option("--cache", help="Restore the output and files of an earlier run that had the same inputs.")
     ] = False,
+    cache_by: CacheBy = None,
     include: Annotated[
         list[str] | None, Option("--with", metavar="PATH", help="Also send this to devices without a file view.")
     ] = None,
@@ -40,8 +47,12 @@ def execute(
 
     The command gets your files, variables, stdin and signals. Its output appears as it is written, and its files are
     in place when it returns. The exit code is the command's, 124 after --timeout, and 255 for an error of meshwit.
+
+    It may use all cores that are free when it starts, but reserves only one. --cores N reserves and uses N.
     """
     with unify_exit_codes():
         options, placement = parse_attached_options(queue, local or ())
-        options = options._replace(include=include or (), allows_repeats=not no_repeat, cache=cache)
+        options = options._replace(
+            include=include or (), allows_repeats=not no_repeat, cache=cache or bool(cache_by), cache_by=cache_by or ""
+        )
         run_command(command, current_invocation(), options, placement, is_live=not group, is_verbose=verbose)

@@ -15,6 +15,7 @@ from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.items import first_number
 from meshwit.workspace import attempt_log
+from meshwit.workspace.wasted_work import WastedWork
 
 app = CommandLine()
 
@@ -34,6 +35,7 @@ def explain(
     On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated
     or missed the cache.
     """
+    meant = job
     with report_errors(as_json):
         try:
             with peer_for_jobs(home, on) as client:
@@ -43,10 +45,14 @@ def explain(
                 if item and first:
                     lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
         except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
-            if not (meant := attempt_log.find_logged_job(job)):
+            if not (meant := attempt_log.find_logged_job(meant)):
                 raise
             lines = []
-    lines += attempt_log.explain_attempts(meant, item)
+    attempts = attempt_log.read_attempts(meant)
+    if item is None:
+        lines += WastedWork(attempts).explain()
+    else:
+        lines += (line for attempt in attempts if attempt.item == item for line in attempt.describe())
     lines = lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]
     if as_json:
         print(msgspec.json.encode({"job": meant, "item": item, "lines": lines}).decode())

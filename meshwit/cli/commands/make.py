@@ -6,7 +6,13 @@ from typing import Annotated
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option, Without
-from meshwit.cli.program_commands import AttachedOptions, ProgramCommand, parse_attached_options, unify_exit_codes
+from meshwit.cli.program_commands import (
+    AttachedOptions,
+    CacheBy,
+    ProgramCommand,
+    parse_attached_options,
+    unify_exit_codes,
+)
 from meshwit.client.builds.make_job import run_make
 from meshwit.model.job_options import NO_OPTIONS
 
@@ -37,13 +43,14 @@ def make(
     cache: Annotated[
         bool, Option("--cache", help="Restore the results of recipes whose inputs have not changed.")
     ] = False,
+    cache_by: CacheBy = None,
     queue: Annotated[AttachedOptions, Without("timeout")] = NO_OPTIONS,
 ) -> None:
     """Run GNU make, with its recipes on all of your Linux devices.
 
     \b
       meshwit make -j
-      meshwit make -j --cache -C build all
+      meshwit make -j --cache-by content -C build all
 
     As with make, recipes run side by side only with -j. Without a number, it fills all slots. Other devices need no
     compilers or files of their own. Short recipes, sub-makes and $(shell) run here, and so does a recipe that has
@@ -51,4 +58,5 @@ def make(
     """
     with unify_exit_codes():
         options, placement = parse_attached_options(queue, ())
-        run_make(arguments or (), options._replace(cache=cache), placement)
+        options = options._replace(cache=cache or bool(cache_by), cache_by=cache_by or "")
+        run_make(arguments or (), options, placement)

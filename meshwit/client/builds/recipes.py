@@ -28,6 +28,8 @@ _OF_THIS_DEVICE: Final = re.compile(r"kill(all)?|pkill|pgrep|sudo|doas|docker|po
 _OF_THIS_PROCESSOR: Final = re.compile(r"(arch|tune|cpu)=native|-xHost")
 _PARALLELISM: Final = re.compile(r"(^|(?<!\\) )(-j\d*|--jobserver-\S+)(?= |$)")
 _NOT_PASSED: Final = (SLOT_VARIABLE, "MAKE_TERMOUT", "MAKE_TERMERR")
+_SET_BY_SHELLS: Final = ("OLDPWD", "SHLVL", "_")
+"""They tell how make was started. A step gets those of the job, so that its command is the same in every terminal."""
 
 
 class StepKind(enum.Enum):
@@ -95,6 +97,9 @@ def write_command(arguments: Sequence[str], step: ProcessSetting, job: ProcessSe
     wanted = {name: value for name, value in step.variables.items() if name not in _NOT_PASSED}
     wanted |= {name: _PARALLELISM.sub("", wanted[name]) for name in ("MAKEFLAGS", "MFLAGS") if name in wanted}
     present = {name: value for name, value in job.variables.items() if name != HOME_VARIABLE}
+    for name in _SET_BY_SHELLS:
+        wanted.pop(name, None)
+        present.pop(name, None)
     setup = [] if step.umask == job.umask & 0o077 else [f"umask {step.umask:03o}"]
     if step.folder != job.folder:
         setup.append(f"cd -P ./{shlex.quote(os.path.relpath(step.folder, job.folder))}")

@@ -70,7 +70,7 @@ class ViewBuild:
         lines = [f"{count_text(devices.total(), noun)}: {list_shares(devices)}"] if devices else []
         if self.fallbacks:
             lines.append(f"{len(self.fallbacks):,} came back to this device; the first {self.fallbacks[0]}")
-        return lines
+        return lines + self._job.settlement.waste.summarize(noun)
 
     def fail(self, error: str) -> None:
         """Record that the build tool has failed. Steps that ran in their launchers report no status."""

@@ -68,6 +68,7 @@ def detach_runs(
         view=streams.folder.view,
         is_unrestricted=streams.folder.is_unrestricted,
         cache=plan.options.cache,
+        cache_by=plan.options.cache_by,
     )
     details = EachDetails(
         plan=command,

@@ -12,6 +12,7 @@ from meshwit.programs.run_preparation import PreparedRun
 from meshwit.programs.settlement import Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.commits.undo import KEPT_DAYS
+from meshwit.workspace.paths import display_path
 
 _SIDE_BY_SIDE: Final = "; --in-place runs them side by side, if they share no files"
 
@@ -31,7 +32,6 @@ class JobNotices:
         self._viewing: set[str] = set()
         self._copying: dict[str, str] = {}
         self._in_place, self._why_in_place = 0, ""
-        self._misses = 0
 
     def announce_withheld(self) -> None:
         """Say what other devices will not see."""
@@ -79,7 +79,6 @@ class JobNotices:
         """Note where a run has ended."""
         if prepared.restored:
             return
-        self._misses += bool(prepared.miss)
         if reply.why_in_place:
             message = f"runs on this device work in place, one at a time: run {number} {reply.why_in_place}"
             self._announce("copy", message + _SIDE_BY_SIDE)
@@ -94,15 +93,14 @@ class JobNotices:
     def summarize(self) -> list[str]:
         """The lines before the last one of a job."""
         lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
-        for reason, count in self._settlement.policy.counts.most_common():
-            lines.append(f"{count_text(count, 'attempt')} {reason.value}, and had to be repeated")
-        if self._misses:
-            lines.append(f"{count_text(self._misses, 'run')} missed the cache")
-        if uncached := self._settlement.uncached:
+        if unreturned := self._settlement.borrowed.unreturned:
             lines.append(
-                f"{count_text(uncached.total(), 'run')} could not be cached: one {uncached.most_common(1)[0][0]}"
+                f"lenders return only the job's folder, so their runs did not write {display_path(unreturned)}"
             )
-        if self._settlement.policy.counts or self._misses:
+        start = self._settlement.policy.start
+        is_confined = self._has_others and start.place is not RunPlace.ANYWHERE
+        if waste := self._settlement.waste.summarize(is_confined=is_confined):
+            lines += waste
             lines.append(f"for the runs and their reasons: meshwit explain {destination.job}")
         if self._has_others and self._viewing:
             lines.append(f"used a file view: {list_some(sorted(self._viewing))}")

@@ -93,6 +93,7 @@ def _describe(job: CommandJob, streams: RunStreams, rules: RunRules, jobs: int, 
         view=streams.folder.view,
         is_unrestricted=streams.folder.is_unrestricted,
         cache=options.cache,
+        cache_by=options.cache_by,
     )
     return EachDetails(
         plan=plan,

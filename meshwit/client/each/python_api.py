@@ -23,6 +23,7 @@ from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.model.durations import parse_duration
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
+from meshwit.programs.cache_modes import CacheMode, check_mode
 from meshwit.programs.halting import Halting
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
@@ -45,6 +46,7 @@ def each(
     halt: str = "never",
     in_place: bool = False,
     cache: bool = False,
+    cache_by: CacheMode | None = None,
     repeat: bool = True,
     duplicates: bool = False,
     requires: str = "",
@@ -108,7 +110,8 @@ def each(
         timeout_s=timeout,
         allows_repeats=repeat,
         local_paths=resolve_local_paths(local),
-        cache=cache,
+        cache=cache or bool(cache_by),
+        cache_by=check_mode(cache_by),
     )
     runs = itertools.starmap(RunInput, enumerate(map(make_portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
-from meshwit.bench.cores import usable_cores
+from meshwit.bench.cores import ALL_CORES, usable_cores
 from meshwit.client.file_view_offer import choose_terms, list_copying
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER
 from meshwit.client.local_fallback_notice import is_in_task
@@ -94,6 +94,7 @@ class Placement(NamedTuple):
         queue: the job's place in the queue; None runs it beside its owner's first job.
         local_paths: a device must have these.
         is_attached: runs have a `RunAttachment`, and use only their owner's devices.
+        uses_free_cores: a run may use those of its device, although it takes only one slot.
     """
 
     requires: str = ""
@@ -103,6 +104,7 @@ class Placement(NamedTuple):
     queue: JobOptions | None = None
     local_paths: tuple[bytes, ...] = ()
     is_attached: bool = False
+    uses_free_cores: bool = False
 
 
 class RunStreams:
@@ -320,6 +322,8 @@ class RunStreams:
         requires, resources, program, duplicates, queue, local_paths, *_ = placement
         if self._pool is not None:
             return self._pool.open_stream(self._calling.environment)
+        if placement.uses_free_cores:  # without a peer, nothing else wants them
+            resources = msgspec.structs.replace(resources, cores=0 if self.peer else ALL_CORES, threads=ALL_CORES)
         if self.peer is None:
             stream = session.stream(ACTIVITY, requires=requires, calling=self._calling, **resources.keywords())
             stream.on_event = self._show

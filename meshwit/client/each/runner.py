@@ -319,7 +319,7 @@ class Runner:
         self._streams.exclude_devices(self._policy.left_out)
         self.notices.announce_start(self._policy.start)
         if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):
-            one.stream.report(uncounted=1)
+            one.stream.report(uncounted=1, device=_name_device(future))
         if isinstance(outcome, RunCourse):
             self._main.report(note=f"run {one.run.number} {outcome.cause}; it is repeated")
             discarded = (one._replace(discarded=None), future) if self._policy.has_home else None
@@ -356,7 +356,7 @@ class Runner:
             self.devices[reply.device] += 1
             self.notices.count_run(one.run.number, one.prepared, reply)
             if one.prepared.restored:
-                self._main.report(uncounted=-1)
+                self._main.report(uncounted=-1, device=reply.device)
         for problem in filter(None, (reply.failure, *settled.warnings)):
             self._main.report(note=f"run {one.run.number}: {problem}")
         with self._room:
@@ -379,6 +379,13 @@ class Runner:
             waiting = [one.prepared for one in self._open.values() if one.prepared]
         for blob in {blob for prepared in waiting for blob in prepared.packed[1]}:
             self._streams.store.find(blob.hash)
+
+
+def _name_device(future: Future[Any]) -> str:
+    try:
+        return unpack(future.result(), RunReply).device
+    except (Exception, CancelledError):
+        return ""
 
 
 def _may_disturb(future: Future[Any], alone: _Try) -> bool:

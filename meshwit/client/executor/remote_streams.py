@@ -83,14 +83,16 @@ class RemoteStream(Stream):
         for work in (self._write, self._read):
             threading.Thread(target=work, name="meshwit stream", daemon=True).start()
 
-    def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0) -> None:
-        """Send this with the next items. `uncounted` adds to the earlier number."""
+    def report(self, *, total: int = 0, failed: int = 0, note: str = "", uncounted: int = 0, device: str = "") -> None:
+        """Send this with the next items. `uncounted` adds to the earlier number, and to that of the `device`."""
         new = [note[:1000].encode(errors="backslashreplace").decode()] if note else []
         with self._lock:
             last = self._report
             notes = (*last.notes[-NOTES_MAX:], *new)
+            of_device = {device: last.uncounted_by.get(device, 0) + uncounted} if device else {}
             self._report = replace(
                 last,
+                uncounted_by=last.uncounted_by | of_device,
                 total=total or last.total,
                 failed=failed or last.failed,
                 notes=notes,
@@ -163,7 +165,7 @@ class RemoteStream(Stream):
             self._bytes_out += item_bytes * len(entries)
             direct, self.direct = self.direct, 0
             if report := (None if self._report is self._reported else self._report):
-                self._report = self._reported = StreamReport(report.total, report.failed, (), report.uncounted)
+                self._report = self._reported = replace(report, notes=(), labels={}, errors=())
             if labels := {number: entry.label for number, entry in enumerate(entries, first) if entry.label}:
                 report = replace(report or self._report, labels=labels)
         self._connection.send(encode(Items(first, header, buffers, direct, report)))

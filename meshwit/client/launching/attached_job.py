@@ -47,6 +47,7 @@ class AttachedJob:
     Attributes:
         main: the stream under which the job is listed.
         devices: the number of ended runs on each.
+        settlement: ends their attempts.
     """
 
     def __init__(self, streams: RunStreams, options: CommandOptions, *, is_build: bool = False) -> None:
@@ -55,9 +56,9 @@ class AttachedJob:
         self._folder = folder = streams.folder
         self.main = streams.stream(means=FileMeans.VIEW if is_build else None)
         job = streams.job or folder.token
-        self._settlement = Settlement(folder, job, streams.title, allows_repeats=options.allows_repeats)
-        self._settlement.trusts_view_failures = True
-        self._policy = self._settlement.policy
+        self.settlement = Settlement(folder, job, streams.title, allows_repeats=options.allows_repeats)
+        self.settlement.trusts_view_failures = True
+        self._policy = self.settlement.policy
         self._policy.has_home = streams.has_home
         self._policy.requires_view = bool(folder.view and folder.view.is_required)
         self._lock, self._numbers = threading.Lock(), itertools.count(1)
@@ -98,7 +99,7 @@ class AttachedJob:
                 return relay.invocation.signal_status
             on_reply(reply := unpack(packed, RunReply))
             if prepared.restored:
-                stream.report(uncounted=-1)
+                stream.report(uncounted=-1, device=reply.device)
             elif relay.has_influenced:
                 prepared = prepared._replace(wants_cache=False)
             try:
@@ -106,12 +107,16 @@ class AttachedJob:
                 outcome = self._settle(prepared, packed, reply, label.number)
                 self._check_outcome(outcome, relay)
             except LocalFallbackError as cause:
-                stream.report(uncounted=1, note=f"run {label.number} {cause}; it is repeated in place")
+                stream.report(
+                    uncounted=1, device=reply.device, note=f"run {label.number} {cause}; it is repeated in place"
+                )
                 raise
             if isinstance(outcome, RunCourse) and relay.is_interrupted and not self._is_build:
-                self._settlement.keep_leftovers(packed)  # such as a checkpoint
+                self.settlement.keep_leftovers(packed)  # such as a checkpoint
             elif isinstance(outcome, RunCourse):
-                stream.report(uncounted=1, note=f"run {label.number} {outcome.cause}; it is repeated")
+                stream.report(
+                    uncounted=1, device=reply.device, note=f"run {label.number} {outcome.cause}; it is repeated"
+                )
         self._count(label, outcome.reply)
         status = relay.finish(outcome.reply, self._streams.store)
         for warning in outcome.warnings:
@@ -131,7 +136,7 @@ class AttachedJob:
         if self._unfinished and not self._is_build and self._has_started:
             for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
                 with contextlib.suppress(OSError, ValueError):
-                    self._settlement.keep_leftovers(packed)
+                    self.settlement.keep_leftovers(packed)
         with self._lock:  # a run may be applying its changes
             if self._recovery is not None:
                 self._recovery.close()
@@ -149,7 +154,7 @@ class AttachedJob:
         prepared = prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
         if not prepared.wants_cache or relay.stdin.has_streamed or relay.stdin.has_pending:
             return prepared._replace(wants_cache=False)
-        return self._settlement.look_up(prepared, self._streams.variables, self._streams)
+        return self.settlement.look_up(prepared, self._streams.variables, self._streams)
 
     def _choose_stream(self, prepared: PreparedRun, *, away: bool) -> Stream:
         is_sent_home = prepared.course.place > RunPlace.ANYWHERE and self._policy.has_home
@@ -218,8 +223,8 @@ class AttachedJob:
             if reply.changes and self._recovery is None:
                 self._recovery = contextlib.ExitStack()
                 self._recovery.enter_context(recovery_after_kill(self._folder.folder))
-            self._settlement.destination.begin_next_round()
-            outcome = self._settlement.settle(prepared, packed, str(number), item=number)
+            self.settlement.destination.begin_next_round()
+            outcome = self.settlement.settle(prepared, packed, str(number), item=number)
             self._streams.exclude_devices(self._policy.left_out)
             return outcome
 

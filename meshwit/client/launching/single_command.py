@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each.commands import join_command, open_job_streams
 from meshwit.client.each.run_streams import Placement, RunStreams
@@ -24,6 +26,7 @@ from meshwit.programs.process import shell_arguments
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.requirements.resources import NO_RESOURCES
 from meshwit.system.standard_streams import is_ready
+from meshwit.workspace.attempt_log import WORKFLOW_VARIABLE, AttemptLog
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 
 OF_LOCAL_PROCESS: Final = re.compile(r"/dev/tty\b|/(dev|proc/self)/fd/(?![012]\b)\d+")
@@ -45,6 +48,7 @@ def run_command(
     """Run a command, and end the invocation with its status. Raises as `AttachedJob.run`."""
     is_line = len(words) == 1 and not os.path.isfile(words[0])
     command = join_command(words, (), quoted=not is_line, appends=False)
+    placement = placement._replace(uses_free_cores=not placement.resources.cores)
     variables = dict(os.environ)
     os.environ.setdefault(RECALL_VARIABLE, "off")  # moving a command for speed would repeat its output
     is_restricted = bool(placement.requires or placement.resources != NO_RESOURCES or options.timeout_s)
@@ -89,14 +93,22 @@ def _run_job(
     ):
         invocation.catch_signals()
         job.main.report(total=1, note=f"runs in {os.getcwd()}")
+        workflow, _, step = os.environ.get(WORKFLOW_VARIABLE, "").partition(":")
+        if step.isdecimal():
+            job.settlement.on_attempt = lambda logged: AttemptLog(workflow).write(replace(logged, item=int(step)))
         try:
-            status = job.run(command, StreamRelay(invocation, stdin, is_live=is_live), title=command)
+            title = command if streams.title == streams.name else streams.title
+            status = job.run(command, StreamRelay(invocation, stdin, is_live=is_live), title=title)
         except StreamEndedError as error:
             program = CommandNeeds(command, streams.folder.folder, os.environ).program
             if not program or shutil.which(program) or program not in str(error):
                 raise
             invocation.warn(f"{program}: command not found; {error}")
             return NOT_FOUND
+        if not workflow:  # that has its own summary
+            waste = job.settlement.waste
+            for line in waste.summarize() if is_verbose else waste.list_advice():
+                invocation.warn(line)
         if is_verbose and job.devices:
             invocation.warn(f"job {streams.job or streams.folder.token} ran on {', '.join(job.devices)}")
         return status

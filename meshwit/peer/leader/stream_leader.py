@@ -11,7 +11,7 @@ from __future__ import annotations
 import itertools
 import re
 from array import array
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -126,6 +126,7 @@ class StreamLeader(Leader):
         self._closed = False
         self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = 0
+        self._uncounted_by: dict[str, int] = {}
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
 
@@ -182,6 +183,7 @@ class StreamLeader(Leader):
         """Add the caller's counts to the progress, and its notes to the log."""
         if self.state is JobState.RUNNING:
             self._expected, self._failed, self._uncounted = report.total, report.failed, report.uncounted
+            self._uncounted_by = report.uncounted_by
             self._label(report.labels)
             for label, error in report.errors:
                 self.items.overrule(label, error)
@@ -415,6 +417,9 @@ class StreamLeader(Leader):
         done, total = max(0, event.done - self._uncounted), max(0, event.total - self._uncounted)
         total = total if self._closed else max(total, self._expected)
         event = msgspec.structs.replace(event, done=done, total=total, failed=max(event.failed, self._failed))
+        if self._uncounted or self._uncounted_by:
+            counted = Counter(done_by) - Counter(self._uncounted_by) if done else Counter()
+            event = msgspec.structs.replace(event, peers=dict(counted))
         if self.direct:
             tasks = max(1, sum(done_by.values()))  # with several workers, their shares are estimates
             peers = {name: count + round(self.direct * count / tasks) for name, count in done_by.items()}

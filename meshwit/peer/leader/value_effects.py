@@ -336,7 +336,7 @@ def take_released(leader: Leader, _: Codec, now: float, effect: ReleaseResults) 
         return []
     results, name = effect.results, leader.names[effect.peer]
     if step.settings.runs_programs:
-        results = [each._replace(value=value_comparison.with_device(each.value, name)) for each in results]
+        results = [each._replace(value=value_comparison.mark_borrowed(each.value, name)) for each in results]
     items = [step.items[each.number] for each in results]
     paths = step.paths.read_by(chain.from_iterable(items) if step.settings.grouping else items) if step.paths else []
     done = TaskResults(

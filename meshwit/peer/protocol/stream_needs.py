@@ -50,6 +50,7 @@ class StreamReport(msgspec.Struct, frozen=True):
             number of items that the caller has completed from its cache.
         labels: of the items that are sent with it, by their numbers in the stream.
         errors: further items that it counts as failures.
+        uncounted_by: the parts of `uncounted`, by the name of their device.
     """
 
     total: int = 0
@@ -58,6 +59,7 @@ class StreamReport(msgspec.Struct, frozen=True):
     uncounted: int = 0
     labels: dict[int, ItemLabel] = {}
     errors: tuple[tuple[ItemLabel, str], ...] = ()
+    uncounted_by: dict[str, int] = {}
 
 
 def parse_needs(options: JobOptions, *, tasks_per_slot: int = 0) -> StreamNeeds | None:

@@ -16,6 +16,8 @@ from meshwit.peer.exec.messages import TaskFailure
 
 OUTDATED_MAX: Final = 3
 """Repeats of one call after conflicts, before its failure counts against this device."""
+REPORTED_MAX: Final = 3
+"""Causes of discarded calls, per step. `meshwit explain` has the others."""
 _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 
 
@@ -25,6 +27,7 @@ class _Step:
     has_left: bool = False
     viewed_batches: set[int] = field(default_factory=set)
     outdated: Counter[int] = field(default_factory=Counter)
+    reported: set[str] = field(default_factory=set)
 
 
 class StepViews:
@@ -32,10 +35,11 @@ class StepViews:
 
     Args:
         refuse: ends a step with a reason.
+        notify: sends a line to the caller of a step.
     """
 
-    def __init__(self, refuse: Callable[[int, str], object]) -> None:
-        self._refuse = refuse
+    def __init__(self, refuse: Callable[[int, str], object], notify: Callable[[int, str], object]) -> None:
+        self._refuse, self._notify = refuse, notify
         self._steps: dict[int, _Step] = {}
 
     def open(self, number: int, leave: Callable[[str], None] | None) -> None:
@@ -61,6 +65,7 @@ class StepViews:
         step, screened = self._steps.get(number), dict(failures)
         for item, failure in failures.items() if step and batch in step.viewed_batches else ():
             assert step is not None
+            self._report_discard(number, step, failure)
             if "SIGILL" in failure.message and failure.kind in ("killed", "unloadable", "unstartable"):
                 self._refuse(number, "has a processor that lacks an instruction of the caller's software")
             elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
@@ -73,6 +78,17 @@ class StepViews:
                 continue
             screened[item] = TaskFailure("raised", failure.type, failure.message, awaits_environment=True)
         return screened
+
+    def _report_discard(self, number: int, step: _Step, failure: TaskFailure) -> None:
+        """The call may have printed results, which the user must not take for those that count."""
+        cause = failure.message.partition(", since it ")[2] if failure.type.endswith("ForeignFileError") else ""
+        if cause and cause not in step.reported and len(step.reported) < REPORTED_MAX:
+            step.reported.add(cause)
+            self._notify(number, f"a call was discarded with all that it wrote, because it {cause}")
+            if len(step.reported) == 1:
+                self._notify(
+                    number, "calls spread if each writes and closes its own files; local=[PATH] exempts a path"
+                )
 
 
 def _explain_leaving(failure: TaskFailure) -> str:

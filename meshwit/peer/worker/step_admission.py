@@ -143,7 +143,7 @@ class StepAdmission:
             "task": sent["task"],
             "captured": sent["captured"],
             "device": self.device,
-            "cores": max(0, opened.cores),
+            "cores": max(0, opened.cores, opened.resources.threads),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
             **self._rights(opened, granted),
         }

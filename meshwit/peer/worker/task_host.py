@@ -105,6 +105,9 @@ class TaskHost:
             return []
         if opened.cores >= ALL_CORES:
             opened = msgspec.structs.replace(opened, cores=max(1, self.slot_grants.slots))
+        if threads := opened.resources.threads:
+            resources = msgspec.structs.replace(opened.resources, threads=max(1, min(threads, self.slot_grants.free)))
+            opened = msgspec.structs.replace(opened, resources=resources)
         if sum(key[0] == leader for key in self._steps) >= STEPS_MAX:
             return [SendToLeader(leader, StepRefused(opened.step, f"it has {STEPS_MAX} steps of this leader already"))]
         if is_replicated(opened):

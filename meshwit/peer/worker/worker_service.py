@@ -129,7 +129,7 @@ class WorkerService:
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
-        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal))
+        self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()
@@ -524,9 +524,12 @@ class WorkerService:
     def _announce(self, step: HostedStep, note: str) -> None:
         if self.host.hosted(step.number) is step:
             self._perform(self.host.slot_grants.share(self._loop.time()))
-            if note:
-                self._send(step.leader, SlotsGranted(step.opened.step, step.granted, note))
+            self._notify_caller(step.number, note)
             self.feed()
+
+    def _notify_caller(self, number: int, note: str) -> None:
+        if note and (step := self.host.hosted(number)) is not None:
+            self._send(step.leader, SlotsGranted(step.opened.step, step.granted, note))
 
     def _sandbox_for(self, opened: OpenStep) -> Sandbox:
         """The sandbox with the limits for one task of a step. Raises StepRefusedError."""

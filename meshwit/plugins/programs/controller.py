@@ -39,18 +39,20 @@ class Programs(Controller):
         timeout: Double = 0.0,
         local: StringCollection | None = None,
         cache: Bool = False,
+        cacheBy: String = "",
     ) -> Map:
         """Runs a shell command in the job's folder, as `meshwit each` does, and applies its changes.
 
         `values` replaces `{}` in the command; a Map replaces `{name}`, and a collection `{1}`, `{2}`. They are quoted
         for the shell. `collect: Map(drag: "Cd = (.+)")` reads values from the output, `include` sends further files,
         `input` is the standard input, `timeout` is in seconds, and `local` names paths that are each device's own.
-        `cache: true` restores an earlier result if nothing that it read has changed.
+        `cache: true` restores an earlier result if nothing that it read has changed. `cacheBy: "content"` does so
+        even if files have new times.
 
         Returns the entries of a Map of values, the collected values, `exit_code`, `seconds`, `device`, `stdout` and
         `stderr`. A failed run gives a warning, not an error.
         """
-        call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local, cache)
+        call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local, cache, cacheBy)
         return script_runs.run_call(call, context, _host(context))
 
     @activity(local=True, effect=True, computes=True, runs_program=True, requires=RUNS_CODE)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
@@ -34,7 +34,7 @@ from meshwit.workspace.entries import Entries, EntryKind, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import Dependence
-from meshwit.workspace.paths import is_bytecode
+from meshwit.workspace.paths import parents
 
 TRACED_RUNS: Final = 4
 """Of those on the submitter's device. What later ones use is mostly their own data."""
@@ -185,9 +185,12 @@ class RecordedRuns(StepRuns):
         log, changes, of_others = self._log, Entries(), set[bytes]()
         warnings = [(warning.code, warning.message) for warning in list_run_warnings(reply)]
 
-        def note(made: Entries, conflicts: list[str]) -> None:
+        def note(made: Entries, conflicts: list[str], tool_state: Set[bytes]) -> None:
+            # Tool state stays with the leader. Other leaders can do without it, and a delivery must not conflict on it.
+            above_data = {parent for path in made.keys() - tool_state for parent in parents(path)}
+            made = {path: change for path, change in made.items() if path not in tool_state or path in above_data}
             made = self._folder.restore(made) if isinstance(self._folder, AwayFolder) else made
-            changes.update({path: log.keep_change(change) for path, change in made.items() if not is_bytecode(path)})
+            changes.update({path: log.keep_change(change) for path, change in made.items()})
             extended = (path for path, change in made.items() if change.kind is EntryKind.APPENDED)
             of_others.update(
                 path for path in extended if (log.folder / os.fsdecode(path)).exists() and not log.has_written(path)

@@ -14,6 +14,7 @@ from meshwit.files.access_log import FileAccess
 from meshwit.lang.value_text import text_of
 from meshwit.model.job_variables import IN_RUN_VARIABLE
 from meshwit.plugins.context import Context
+from meshwit.programs.cache_modes import check_mode
 from meshwit.programs.execution import NESTING_VARIABLE, execute
 from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.run_host import RunHost
@@ -43,6 +44,7 @@ class ScriptRun(NamedTuple):
     timeout: float = 0.0
     local: Sequence[str] | None = None
     cache: bool = False
+    cache_by: str = ""
 
     @property
     def named(self) -> dict[str, Any]:
@@ -68,7 +70,12 @@ class ScriptRun(NamedTuple):
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
         options = CommandOptions(
-            self.include or (), timeout_s=self.timeout or None, local_paths=local, cache=self.cache, pipes_stdin=False
+            self.include or (),
+            timeout_s=self.timeout or None,
+            local_paths=local,
+            cache=self.cache or bool(self.cache_by),
+            cache_by=check_mode(self.cache_by),
+            pipes_stdin=False,
         )
         return command, values, options
 

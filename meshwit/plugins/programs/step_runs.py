@@ -22,6 +22,9 @@ from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.file_view.availability import ViewTerms, is_wanted
 from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.path_kinds import (
+    find_roots,
+)
 
 
 class RunEnd(enum.Enum):
@@ -69,7 +72,9 @@ class StepRuns:
     @cached_property
     def _folder(self) -> CallerFolder:
         variables = {name: value for name, value in os.environ.items() if name in ("HOME", "LANG", "LC_ALL", "PATH")}
-        return CallerFolder(self._context.resolve("."), self._context.blobs, variables)
+        folder = CallerFolder(self._context.resolve("."), self._context.blobs, variables)
+        folder.roots = find_roots(self.variables or os.environ)
+        return folder
 
     @cached_property
     def _settlement(self) -> Settlement:

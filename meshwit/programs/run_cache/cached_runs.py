@@ -11,10 +11,11 @@ import msgspec
 
 from meshwit.programs.messages import RunReply
 from meshwit.workspace.entries import StoredContent
-from meshwit.workspace.input_trace import TRACE_FORMAT
-from meshwit.workspace.observations import FileStatus, ListingUse
+from meshwit.workspace.input_trace import TRACE_FORMAT, USABLE_FORMATS
+from meshwit.workspace.observations import FileStatus, ListingUse, ViewFault
 
 MAGIC: Final = b"MWR%d" % TRACE_FORMAT
+_USABLE_MAGICS: Final = tuple(b"MWR%d" % number for number in USABLE_FORMATS)
 _DIGEST_BYTES: Final = 32
 
 
@@ -35,8 +36,10 @@ class PathCondition(msgspec.Struct, frozen=True, array_like=True, gc=False):
     Attributes:
         status: as the run found it; see `TracedPath`.
         has_times: the whole status counts.
-        digest: of the content, if that counts and the times do not.
+        digest: of the content, if that counts. With times, it only serves to explain a miss.
         may_be_absent, modes, default_mode: what an output may find.
+        is_empty: whether an output must be empty or absent, or must have content; None if that does not count.
+        needs_times: they would count even by content.
     """
 
     status: FileStatus | None
@@ -48,6 +51,8 @@ class PathCondition(msgspec.Struct, frozen=True, array_like=True, gc=False):
     may_be_absent: bool = False
     modes: tuple[int, ...] = ()
     default_mode: int | None = None
+    is_empty: bool | None = None
+    needs_times: bool = False
 
 
 class ListingCondition(msgspec.Struct, frozen=True, array_like=True):
@@ -58,6 +63,7 @@ class ListingCondition(msgspec.Struct, frozen=True, array_like=True):
         changed_ns: see `FolderNames`.
         digest: of all names and types in their order, or of the sorted ones that match the `patterns`.
         modules: instead, if Python only searched it for modules: the names that may be one.
+        skips_state: the names of tool state do not count.
     """
 
     path: bytes
@@ -66,6 +72,7 @@ class ListingCondition(msgspec.Struct, frozen=True, array_like=True):
     digest: bytes = b""
     patterns: tuple[bytes, ...] = ()
     modules: frozenset[bytes] | None = None
+    skips_state: bool = False
 
 
 class SettingsDigest(msgspec.Struct, frozen=True):
@@ -74,7 +81,7 @@ class SettingsDigest(msgspec.Struct, frozen=True):
     Attributes:
         digest: of all together, so that no value can be guessed by itself.
         tags: one byte for each, which is enough to name the cause of most misses.
-        session_names: the variables of a session that count; see `ALL_NAMES`.
+        session_names: the variables of a session that count.
     """
 
     digest: bytes
@@ -83,14 +90,23 @@ class SettingsDigest(msgspec.Struct, frozen=True):
 
 
 class CachedRun(msgspec.Struct, frozen=True):
-    """One entry. `key` identifies the folder, the command and stdin."""
+    """One entry.
+
+    Attributes:
+        key: identifies the folder, the command and stdin.
+        is_by_content: it lacks the conditions that a run needs which is not cached by content.
+        tool_state: what the run found where it changed tool state. A change is restored only if that is still there.
+        omitted: see `TaskObservations`.
+    """
 
     key: str
     settings: SettingsDigest
     paths: dict[bytes, PathCondition]
     listings: list[ListingCondition]
-    sought_modules: frozenset[bytes]
     reply: RunReply
+    is_by_content: bool = False
+    tool_state: dict[bytes, FileStatus | None] = {}
+    omitted: dict[bytes, ViewFault] = {}
 
     @property
     def blobs(self) -> set[StoredContent]:
@@ -113,7 +129,7 @@ def encode_run(run: CachedRun) -> bytes:
 def decode_run(data: bytes) -> CachedRun:
     """The reverse. Raises ValueError if the entry is damaged or has another format."""
     body = data[len(MAGIC) + _DIGEST_BYTES :]
-    if not data.startswith(MAGIC + digest_of(body)):
+    if not (data.startswith(_USABLE_MAGICS) and data.startswith(digest_of(body), len(MAGIC))):
         raise ValueError("the entry is damaged")
     try:
         return msgspec.msgpack.decode(zlib.decompress(body), type=CachedRun)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -13,92 +13,107 @@ from msgspec.structs import replace
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.run_cache.cached_runs import ListingCondition, OutputUse, PathCondition
 from meshwit.programs.run_cache.file_contents import check_closed, hash_version
-from meshwit.programs.run_cache.listed_names import digest_names, select_modules
-from meshwit.programs.run_cache.run_programs import RunPrograms
-from meshwit.workspace.entries import Entries, EntryKind, PathEntry
-from meshwit.workspace.file_view.queries import FolderNames
+from meshwit.programs.run_cache.listed_names import digest_names, remove_tool_state, select_modules
+from meshwit.programs.run_cache.run_programs import RunPrograms, TimeUse
+from meshwit.system import known_tools
+from meshwit.workspace.commits.tool_state import select_tool_state
+from meshwit.workspace.entries import EntryKind, PathEntry
+from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
-from meshwit.workspace.observations import FileStatus, ListingUse
+from meshwit.workspace.observations import MAY_READ, FileStatus, ListingUse
+from meshwit.workspace.path_kinds import (
+    PathKind,
+    PathKinds,
+    name_database,
+)
 from meshwit.workspace.paths import display_path, is_bytecode, parents
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
 """A file that would take longer to hash than a second and than the run is identified by its status instead."""
+_REPLACING: Final = FirstWrite.TRUNCATED, FirstWrite.REMOVED, FirstWrite.RENAMED_OVER
 
 
 class RunDependencies:
-    """Of a traced run whose changes have not been applied yet. Raises as `read_version`."""
+    """Those of a traced run whose changes have not been applied yet. Raises as `read_version`.
 
-    def __init__(self, request: RunRequest, reply: RunReply, variables: Mapping[bytes, bytes]) -> None:
+    Attributes:
+        tool_state: see `CachedRun`.
+    """
+
+    def __init__(self, request: RunRequest, reply: RunReply, kinds: PathKinds, *, is_by_content: bool) -> None:
         assert reply.inputs is not None and reply.observations is not None
-        self._request, self._seconds, self._trace, observed = request, reply.seconds, reply.inputs, reply.observations
+        self._request, self._trace, observed = request, reply.inputs, reply.observations
         self._observed, self._paths = observed, dict(self._trace.paths)
-        self._uses = RunPrograms(self._trace, observed.folder, variables)
+        self._kinds, self._is_by_content = kinds, is_by_content
+        self._uses = RunPrograms(self._trace, observed.folder)
         self._programs = self._uses.traits
         self._changes = {observed.lengthen(path): change for path, change in reply.changes.items()}
-        self.sought_modules = frozenset(self._trace.sought_modules)
-        self._timed: set[bytes] = set()
+        self._moved = {observed.lengthen(one.source) for path, one in reply.changes.items() if one.source != path}
+        self._time_uses: dict[bytes, TimeUse] = {}
+        self._hashed_bytes_max = self._room_for_unread = HASHED_BYTES_PER_S * max(1.0, reply.seconds)
         self._add_moved_files()
-        self._drop_bytecode(self._add_compiled_sources())
+        self._replace_bytecode()
+        state = set(map(observed.lengthen, select_tool_state(reply.changes, kinds)))
+        self.tool_state = {path: seen.status if (seen := observed.paths.get(path)) else None for path in state}
+        self._changed_folders = self._drop_tool_state(state)
 
-    @property
-    def changes(self) -> Entries:
-        """Those to restore."""
-        return {self._observed.shorten(path): change for path, change in self._changes.items()}
-
-    def find_obstacle(self) -> str:
+    def find_obstacle(self, named_programs: Container[str]) -> str:
         """Why no conditions can cover the run. It completes "it ...", and is empty if they can."""
-        for program, path in sorted(self._trace.device_paths):
-            if not self._programs[program].may_use(path):
-                return f"used {display_path(path)}, which is each device's own"
-        if any(program.skips_requests for program in self._programs):
-            return "ran stat --cached, which a view does not see"
-        reporters = (display_path(program.name) for program in self._programs if program.reports_device)
-        return next((f"ran {name}, which describes its device" for name in reporters), "")
-
-    def list_session_names(self) -> frozenset[bytes]:
-        """See `SettingsDigest`."""
-        return self._uses.list_session_names()
+        for program in self._programs:
+            name = display_path(program.name)
+            if program.is_in(known_tools.UNSEEN_EXAMINERS):
+                return f"ran {name} in a way that a view does not see"
+            if program.is_in(known_tools.DEVICE_REPORTERS) and name in named_programs:
+                return f"ran {name}, which describes its device"
+        return ""
 
     # --- what the trace implies ------------------------------------------------------------------------------------
 
     def _add_moved_files(self) -> None:
         """Files move with their folder without a request, and a change can carry the time or content of its source."""
-        for path, seen in self._observed.paths.items():
+        for path, observed in self._observed.paths.items():
             if path in self._changes or self._trace.has_moved_folders:
-                self._paths.setdefault(path, TracedPath(seen.status, is_needed=True))
+                self._paths.setdefault(path, TracedPath(observed.status, is_needed=True))
         kept_times = {change.modified_ns for change in self._changes.values()} - {0}
-        self._timed.update(
-            path for path, seen in self._paths.items() if seen.status and seen.status.modified_ns in kept_times
-        )
+        for path, seen in self._paths.items():
+            if seen.status and seen.status.modified_ns in kept_times:
+                is_same_file = path in self._moved or (path in self._changes and self._changes[path].content is None)
+                self._time_uses[path] = TimeUse.EVIDENT if is_same_file else TimeUse.POSSIBLE
 
-    def _add_compiled_sources(self) -> set[bytes]:
-        """Python reads a module's bytecode in place of its source. Returns the files that a source stands for."""
-        replaced = set()
+    def _replace_bytecode(self) -> None:
+        """Python reads a module's bytecode in place of its source, and then the source is the input."""
         for path, compiled in self._trace.paths.items():
-            if compiled.is_read and compiled.status and is_bytecode(path):
-                folder, name = posixpath.split(path)
-                origin = posixpath.join(posixpath.dirname(folder), name.partition(b".")[0] + b".py")
-                if (link := self._paths.get(origin)) and link.status and link.status.target:
-                    origin = os.path.realpath(origin)
-                if (source := self._paths.get(origin)) and source.status and stat.S_ISREG(source.status.mode):
-                    if source.is_read or source.status.changed_ns < compiled.status.changed_ns:
-                        replaced.add(path)
-                    else:  # Python overlooks an edit that keeps the size and the second
-                        self._timed.add(origin)
-                    self._paths[origin] = replace(source, is_read=True)
-                else:  # the cache folder is behind a link
-                    self._timed.update(other for other in self._paths if other.endswith(b".py"))
-        return replaced
+            if not (compiled.is_read and compiled.status and is_bytecode(path)):
+                continue
+            folder, name = posixpath.split(path)
+            origin = posixpath.join(posixpath.dirname(folder), name.partition(b".")[0] + b".py")
+            if (link := self._paths.get(origin)) and link.status and link.status.target:
+                origin = os.path.realpath(origin)
+            if (source := self._paths.get(origin)) and source.status and stat.S_ISREG(source.status.mode):
+                # Python overlooks an edit that keeps the size and the second, and then the bytecode still matters.
+                is_current = source.is_read or source.status.changed_ns < compiled.status.changed_ns
+                if not is_current and self._kinds.is_data(origin):
+                    self._time_uses[origin] = TimeUse.EVIDENT
+                elif self._kinds.is_tool_state(path) and all(map(self._is_python, compiled.readers)):
+                    del self._paths[path]
+                self._paths[origin] = replace(source, is_read=True)
 
-    def _drop_bytecode(self, replaced: set[bytes]) -> None:
-        """Bytecode is neither input nor output, as long as only imports use it."""
-        bytecode = {path: seen for path, seen in self._paths.items() if is_bytecode(path)}
-        if self._trace.uses_bytecode or any(is_bytecode(listing.path) for listing in self._trace.listings):
-            return
-        for path, seen in bytecode.items():
-            self._changes.pop(path, None)
-            if path in replaced or not (seen.is_read and seen.status):
+    def _is_python(self, program: int) -> bool:
+        return known_tools.PYTHONS.matches(posixpath.basename(self._trace.programs[program].executable))
+
+    def _drop_tool_state(self, changed: set[bytes]) -> set[bytes]:
+        """Tool state is an input only if the run has read it and left it alone. Returns the folders that it changed."""
+        written = changed | {path for path, seen in self._paths.items() if seen.write}
+        databases = {name_database(path) for path in written if self._kinds.is_tool_state(path)}
+        folders = {parent for path in databases for parent in parents(path) if self._kinds.is_tool_state(parent)}
+        for path, seen in list(self._paths.items()):
+            kind = self._kinds.classify(path)
+            is_changed = path in folders or name_database(path) in databases
+            is_beside_change = not seen.is_read and (posixpath.dirname(path) in folders or is_bytecode(path))
+            is_dropped = kind is PathKind.TOOL_STATE and path not in self._changes and (is_changed or is_beside_change)
+            if kind is PathKind.DEVICE or path in changed or (is_dropped and not (seen.status and seen.status.target)):
                 del self._paths[path]
+        return folders
 
     # --- paths -----------------------------------------------------------------------------------------------------
 
@@ -116,19 +131,83 @@ class RunDependencies:
         return conditions
 
     def _describe(self, path: bytes, seen: TracedPath) -> PathCondition:
-        status, has_times = seen.status, path in self._timed or self._uses.uses_times(path, seen)
-        is_input = has_times or seen.is_read or seen.is_needed or self._trace.has_moved_folders
-        if not is_input and (output := self._describe_folder(path, seen) or self._describe_output(path, seen)):
-            return output
+        status, use = seen.status, max(self._uses.find_time_use(path, seen), self._time_uses.get(path, TimeUse.NONE))
+        needs_times = use is TimeUse.EVIDENT
+        has_times = needs_times or (use is TimeUse.POSSIBLE and not self._is_by_content)
+        if not (needs_times or seen.is_read or self._trace.has_moved_folders):
+            output = self._describe_append(path, seen)
+            if output is None and not (has_times or seen.is_needed):
+                output = self._describe_folder(path, seen) or self._describe_output(path, seen)
+            if output is None and self._is_by_content:
+                output = self._describe_earlier_output(path, seen)
+            if output is not None:
+                return output
         if status is None or not stat.S_ISREG(status.mode):
-            return PathCondition(status, has_times=has_times)
+            return PathCondition(status, has_times=has_times, needs_times=needs_times)
         is_read = seen.is_read or seen.write in (FirstWrite.OPENED, FirstWrite.APPENDED)
         if is_read:
             check_closed(path, status)
-            has_times |= status.size > HASHED_BYTES_PER_S * max(1.0, self._seconds)
-        digest = hash_version(path, status) if is_read and not has_times else b""
-        has_size = is_read or bool(seen.examiners)
-        return PathCondition(status, has_size=has_size, has_times=has_times, is_read=is_read, digest=digest)
+            needs_times |= status.size > self._hashed_bytes_max
+        elif use is TimeUse.POSSIBLE and self._is_by_content:
+            # A tool with a cache of its own, such as mypy or cargo, only examines a source whose time it knows.
+            is_read = self._may_hash_unread(path, status)
+            needs_times = not is_read
+        is_hashed = is_read and not needs_times and (not has_times or self._kinds.is_data(path))
+        return PathCondition(
+            status,
+            has_size=is_read or bool(seen.examiners),
+            has_times=has_times or needs_times,
+            is_read=is_read,
+            digest=hash_version(path, status) if is_hashed else b"",
+            needs_times=needs_times,
+        )
+
+    def _may_hash_unread(self, path: bytes, status: FileStatus) -> bool:
+        """A run can examine far more files than it could have read."""
+        if status.size > self._room_for_unread or not status.rights & MAY_READ:
+            return False
+        try:
+            check_closed(path, status)
+        except ViewFaultError:
+            return False
+        self._room_for_unread -= status.size
+        return True
+
+    def _describe_append(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        """A file is no input to a run that only appends to it, but a program may begin an empty one with a header."""
+        status, change = seen.status, self._changes.get(path)
+        is_append = seen.write is FirstWrite.APPENDED and (change is None or change.kind is EntryKind.APPENDED)
+        if not is_append or not (status or change) or (status and not stat.S_ISREG(status.mode)):
+            return None
+        if not self._appends_unseen(seen):
+            return None
+        writer, examiners = self._programs[seen.writer], [self._programs[number] for number in seen.examiners]
+        is_blind = len(seen.lookups) == 1 and (writer.is_shell or writer.is_in(known_tools.BLIND_APPENDERS))
+        is_blind &= all(program.is_shell or program.is_standard for program in examiners)
+        mode = stat.S_IMODE(status.mode) if status else seen.creation_mode
+        assert mode is not None
+        return PathCondition(
+            status,
+            output=OutputUse.APPEND,
+            may_be_absent=seen.creation_mode == mode and change is not None and len(seen.lookups) == 1,
+            modes=(mode,),
+            is_empty=None if is_blind else not (status and status.size),
+        )
+
+    def _appends_unseen(self, seen: TracedPath) -> bool:
+        """A test by name can show the size of a file, and for a new one it shows that the file is absent."""
+        is_tested = len(seen.lookups) > 1 and seen.status is None
+        return not (is_tested or seen.is_needed or any(seen.examiners.values()))
+
+    def _describe_earlier_output(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        """A file that the run has found and then replaced without reading it counts only as present."""
+        status, change = seen.status, self._changes.get(path)
+        if status is None or not stat.S_ISREG(status.mode) or seen.write not in _REPLACING or path in self._moved:
+            return None
+        if change is None or change.kind is not EntryKind.FILE or change.content is None or change.same_as:
+            return None
+        use = OutputUse.OVERWRITE if change.source else OutputUse.REPLACE
+        return PathCondition(status, output=use, modes=(stat.S_IMODE(status.mode),), is_empty=not status.size)
 
     def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
         if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
@@ -169,14 +248,7 @@ class RunDependencies:
     def _classify_output(self, path: bytes, seen: TracedPath, change: PathEntry) -> OutputUse:
         """The call that writes a file looks it up once. Any other lookup is a test."""
         writer, programs = self._programs[seen.writer], self._programs
-        if seen.write is FirstWrite.APPENDED:
-            is_blind = (writer.is_shell or writer.name == b"tee") and all(
-                not is_named and (programs[one].is_shell or programs[one].is_text_tool)
-                for one, is_named in seen.examiners.items()
-            )
-            is_append = change.kind is EntryKind.APPENDED and len(seen.lookups) == 1
-            return OutputUse.APPEND if is_append and is_blind else OutputUse.NONE
-        if change.kind is not EntryKind.FILE or not seen.lookups:
+        if change.kind is not EntryKind.FILE or seen.write is FirstWrite.APPENDED or not seen.lookups:
             return OutputUse.NONE
         if (first := programs[seen.lookups[0]]).clears(path):
             return OutputUse.REPLACE if seen.status is None or writer is first else OutputUse.NONE
@@ -184,7 +256,8 @@ class RunDependencies:
             others = {*seen.lookups, *seen.examiners} - {seen.writer}
             if seen.write is FirstWrite.OPENED or not all(programs[one].compiles_to(path) for one in others):
                 return OutputUse.NONE
-            is_replaced = writer.name == b"mv" or seen.write in (FirstWrite.REMOVED, FirstWrite.RENAMED_OVER)
+            is_replaced = seen.write in (FirstWrite.REMOVED, FirstWrite.RENAMED_OVER)
+            is_replaced |= writer.is_in(known_tools.RENAMERS)
             return OutputUse.REPLACE if is_replaced else OutputUse.OVERWRITE
         uses = {FirstWrite.TRUNCATED: OutputUse.OVERWRITE, FirstWrite.RENAMED_OVER: OutputUse.REPLACE}
         return uses.get(seen.write, OutputUse.NONE) if len(seen.lookups) == 1 and not seen.examiners else OutputUse.NONE
@@ -194,14 +267,21 @@ class RunDependencies:
     def list_listings(self) -> Iterator[ListingCondition]:
         """The conditions. If a folder changed during the run, they contradict each other."""
         for listing in self._trace.listings:
+            if listing.path in self._changed_folders:
+                continue
             found = FolderNames(listing.names, listing.types, 0)
             use = observed.use if (observed := self._observed.listings.get(listing.path)) else ListingUse.SEARCH
             condition = ListingCondition(listing.path, use, listing.changed_ns)
             if listing.is_module_search:
                 yield replace(condition, modules=select_modules(found))
-            else:
-                patterns = self._uses.list_patterns(listing.program)
-                yield replace(condition, digest=digest_names(found, patterns), patterns=patterns)
+                continue
+            program, patterns = self._programs[listing.program], self._uses.list_patterns(listing.program)
+            skips_state = not (program.is_shell or program.is_standard or program.is_in(known_tools.FOLDER_WALKERS))
+            if skips_state:
+                found = remove_tool_state(listing.path, found, self._kinds)
+            if self._is_by_content and not patterns:  # on some disks, writing a file again changes the order
+                patterns = (b"*",)
+            yield replace(condition, digest=digest_names(found, patterns), patterns=patterns, skips_state=skips_state)
 
 
 def _is_folder(status: FileStatus | None) -> bool:

@@ -4,28 +4,37 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
 from meshwit.files.blob_store import file_hash
+from meshwit.programs.cache_modes import is_by_content
+from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import HOME_VARIABLE, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_cache import run_store
 from meshwit.programs.run_cache.cached_runs import CachedRun, decode_run, digest_of, encode_run
 from meshwit.programs.run_cache.dependencies import RunDependencies
 from meshwit.programs.run_cache.matching import EntryMatch
-from meshwit.programs.run_cache.run_settings import RunSettings
+from meshwit.programs.run_cache.run_settings import RunSettings, find_session_names
 from meshwit.programs.run_cache.sharing import OwnDevices, SharedEntries
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
 from meshwit.system import SYSTEM
+from meshwit.workspace.attempt_log import CacheUse
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.queries import ViewFaultError
-from meshwit.workspace.input_trace import TRACE_FORMAT
+from meshwit.workspace.input_trace import USABLE_FORMATS
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+)
 
 DEVICE_NAME: Final = "cache"
 """The `RunReply.device` of a restored run."""
 _NAME_BYTES: Final = 16
+_DAMAGED: Final = CacheUse(miss="its entry is damaged")
+_NOT_STORED: Final = CacheUse(miss="no result is stored for this command, stdin and folder")
 
 
 class JobCache:
@@ -35,6 +44,7 @@ class JobCache:
         self._folder, self._path = folder, os.path.realpath(os.fsencode(folder.folder))
         self._variables = {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
         self._variables.pop(HOME_VARIABLE.encode(), None)  # it differs in each job, and no run gets it
+        self._environment = variables
         self._scope = digest_of(self._path)[:_NAME_BYTES].hex()
         self._shared = SharedEntries(devices, self._scope, folder.store) if devices else None
         self._settings: dict[bytes, RunSettings] = {}
@@ -60,36 +70,36 @@ class JobCache:
         request = unpack(run.packed, RunRequest)
         if not request.traces_inputs:
             return run
-        found = self._find_here(request)
-        if isinstance(found, str):
-            found = self._find_elsewhere(request) or found
-        if isinstance(found, str):
+        found = self._find_here(run, request)
+        if isinstance(found, CacheUse):
+            found = self._find_elsewhere(run, request) or found
+        if isinstance(found, CacheUse):
             return run._replace(miss=found)
         reply = replace(found.make_reply(), proof=self._folder.secret, device=DEVICE_NAME)
         return run._replace(restored=pack(reply, found.run.blobs, self._folder.store))
 
-    def _find_here(self, request: RunRequest) -> EntryMatch | str:
+    def _find_here(self, prepared: PreparedRun, request: RunRequest) -> EntryMatch | CacheUse:
         causes = []
         for file in run_store.list_files(self._make_key(request)):
             try:
-                found = self._match(decode_run(file.read_bytes()), request)
+                found = self._match(decode_run(file.read_bytes()), prepared, request)
             except (OSError, ValueError):
-                found = "its entry is damaged"
-            if isinstance(found, str):
+                found = _DAMAGED
+            if isinstance(found, CacheUse):
                 causes.append(found)
             elif not self._list_lost(found.run):
                 with contextlib.suppress(OSError):
                     os.utime(file)
                 return found
             else:
-                causes.insert(0, "its output was evicted or damaged")
-        return causes[0] if causes else "no result is stored for this command, stdin and folder"
+                causes.insert(0, CacheUse(miss="its output was evicted or damaged"))
+        return max(causes, key=lambda cause: cause.is_by_times, default=_NOT_STORED)
 
-    def _find_elsewhere(self, request: RunRequest) -> EntryMatch | None:
+    def _find_elsewhere(self, prepared: PreparedRun, request: RunRequest) -> EntryMatch | None:
         if self._shared is None:
             return None
         for device, run in self._shared.find(self._make_key(request)):
-            if isinstance(found := self._match(run, request), EntryMatch):
+            if isinstance(found := self._match(run, prepared, request), EntryMatch):
                 if lost := self._list_lost(run):
                     self._shared.fetch_blobs(device, lost, run.reply.seconds)
                 if all(map(self._is_intact, lost)):
@@ -97,13 +107,25 @@ class JobCache:
                     return found
         return None
 
-    def _match(self, run: CachedRun, request: RunRequest) -> EntryMatch | str:
+    def _match(self, run: CachedRun, prepared: PreparedRun, request: RunRequest) -> EntryMatch | CacheUse:
         if run.key != self._make_key(request):
-            return "its entry is damaged"
+            return _DAMAGED
         if request.timeout_s and run.reply.seconds > request.timeout_s:
-            return "the stored run took longer than the timeout"
-        match = EntryMatch(run, self._path)
-        return self._find_settings(request).find_change(run.settings) or match.find_change() or match
+            return CacheUse(miss="the stored run took longer than the timeout")
+        with contextlib.suppress(ValueError):  # `describe` reports it
+            if is_by_content(prepared.cache_by, self._environment) or not run.is_by_content:
+                return self._compare(run, prepared, request)
+        return CacheUse(miss="its result was stored by content, which ignores times")
+
+    def _compare(self, run: CachedRun, prepared: PreparedRun, request: RunRequest) -> EntryMatch | CacheUse:
+        requested = find_session_names(os.fsencode(" ".join(prepared.requested_variables)))
+        if change := self._find_settings(request).find_change(run.settings, requested):
+            return CacheUse(miss=change)
+        match = EntryMatch(run, self._path, PathKinds(self._path, self._folder.roots, prepared.named))
+        miss = match.find_miss()
+        if miss and miss.is_by_times and is_by_content(prepared.cache_by, self._environment):
+            return CacheUse(miss="its result was stored with times, which have changed")
+        return miss or match
 
     def _list_lost(self, run: CachedRun) -> list[StoredContent]:
         return [blob for blob in run.blobs if not self._is_intact(blob)]
@@ -118,7 +140,7 @@ class JobCache:
 
     # --- storing ---------------------------------------------------------------------------------------------------
 
-    def describe(self, run: PreparedRun, reply: RunReply) -> CachedRun | str:
+    def describe(self, run: PreparedRun, reply: RunReply, kinds: PathKinds) -> CachedRun | str:
         """The entry for an attempt on one of the owner's devices, or why there is none; that completes "it ...".
 
         Call it before the changes are applied, since they may replace the inputs.
@@ -126,19 +148,25 @@ class JobCache:
         request = unpack(run.packed, RunRequest)
         if obstacle := _find_obstacle(request, reply):
             return obstacle
+        assert reply.observations is not None
+        needs = CommandNeeds(os.fsdecode(request.command), self._folder.folder, self._environment, run.values)
+        named_variables = find_session_names(b" ".join(map(os.fsencode, (*needs.texts, *run.requested_variables))))
         try:
-            found = RunDependencies(request, reply, self._variables)
-            return found.find_obstacle() or CachedRun(
+            by_content = is_by_content(run.cache_by, self._environment)
+            found = RunDependencies(request, reply, kinds, is_by_content=by_content)
+            return found.find_obstacle(set(re.findall(r"[\w-]+", " ".join(needs.texts)))) or CachedRun(
                 key=self._make_key(request),
-                settings=self._find_settings(request).summarize(found.list_session_names()),
+                settings=self._find_settings(request).summarize(named_variables),
                 paths=found.list_paths(),
                 listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
-                sought_modules=found.sought_modules,
+                is_by_content=by_content,
+                tool_state=found.tool_state,
+                omitted=reply.observations.omitted,
                 reply=RunReply(
                     seconds=reply.seconds,
                     stdout=reply.stdout,
                     stderr=reply.stderr,
-                    changes=found.changes,
+                    changes=reply.changes,
                     stdin_used=reply.stdin_used,
                 ),
             )
@@ -167,6 +195,6 @@ def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
         return "has local paths, whose use is not seen"
     if reply.inputs is None or reply.observations is None or reply.observations.fault:
         return f"was not traced on {reply.device}"
-    if reply.inputs.obstacle or reply.inputs.format == TRACE_FORMAT:
+    if reply.inputs.obstacle or reply.inputs.format in USABLE_FORMATS:
         return reply.inputs.obstacle
     return f"ran on {reply.device}, which has another version of meshwit"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import stat
 import time
 from typing import Final
@@ -11,12 +12,11 @@ from msgspec.structs import replace
 from meshwit.programs.messages import RunReply
 from meshwit.programs.run_cache.cached_runs import CachedRun, ListingCondition, OutputUse, PathCondition
 from meshwit.programs.run_cache.file_contents import hash_version, read_names, read_status
-from meshwit.programs.run_cache.listed_names import digest_names, is_module_file, select_modules
-from meshwit.programs.run_cache.run_settings import IGNORE_VARIABLE
+from meshwit.programs.run_cache.listed_names import digest_names, is_module_file, remove_tool_state, select_modules
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
+from meshwit.workspace.attempt_log import CacheUse
 from meshwit.workspace.entries import EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import ViewFaultError, join_path
-from meshwit.workspace.input_trace import ANY_MODULE
 from meshwit.workspace.observations import (
     IS_OWN,
     MAY_WRITE,
@@ -26,55 +26,68 @@ from meshwit.workspace.observations import (
     ObservedListing,
     TaskObservations,
 )
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+)
 from meshwit.workspace.paths import display_path
 
 _OF_SYSTEM: Final = tuple(folder + b"/" for folder in SYSTEM_FOLDERS)
+_SAME_CONTENT: Final = "has the same content, but another time"
+_OTHER_TIME: Final = "has another time"
+_USED_TIME: Final = "has another time, which counts for this run"
 
 
 class EntryMatch:
     """One comparison. What it sees becomes the observations of the reply, so a later change is a conflict."""
 
-    def __init__(self, run: CachedRun, folder: bytes) -> None:
-        self.run, self._observed = run, TaskObservations(folder)
+    def __init__(self, run: CachedRun, folder: bytes, kinds: PathKinds) -> None:
+        self.run, self._observed, self._kinds = run, TaskObservations(folder), kinds
         self._statuses: dict[bytes, FileStatus | None] = {}
 
-    def find_change(self) -> str:
-        """The first condition that does not hold; empty if all do."""
-        path = b""
+    def find_miss(self) -> CacheUse | None:
+        """Return the first condition that does not hold. A mere time is reported only if nothing else has changed."""
+        path, by_times = b"", None
         try:
             for path, condition in self.run.paths.items():
                 now = self._statuses[path] = read_status(path, condition.status)
-                if change := _compare_output(condition, now) if condition.output else _compare(path, condition, now):
-                    return f"{self._show(path)} {change}"
+                change = _compare_output(condition, now) if condition.output else _compare(path, condition, now)
+                is_replaced = not condition.is_read and self._observed.shorten(path) in self.run.reply.changes
+                if change == _SAME_CONTENT or (change == _OTHER_TIME and is_replaced):
+                    by_times = by_times or replace(self._describe(path, change), is_by_times=True)
+                elif change:
+                    return self._describe(path, change)
             for listing in self.run.listings:
                 path = listing.path
-                if change := self._compare_listing(listing):
-                    return change
+                if miss := self._compare_listing(listing):
+                    return miss
         except (OSError, ViewFaultError):
-            return f"{self._show(path)} is changing, or cannot be read"
-        return ""
+            return self._describe(path, "is changing, or cannot be read")
+        return by_times
 
-    def _show(self, path: bytes) -> str:
-        return display_path(self._observed.shorten(path))
+    def _describe(self, path: bytes, change: str) -> CacheUse:
+        shown = display_path(self._observed.shorten(path))
+        return CacheUse(miss=f"{shown} {change}", path=shown)
 
-    def _compare_listing(self, listing: ListingCondition) -> str:
+    def _compare_listing(self, listing: ListingCondition) -> CacheUse | None:
         path, status = listing.path, self._statuses.get(listing.path)
         before = self.run.paths[path].status if status else None
         is_same = status and before and (status.inode, status.changed_ns) == (before.inode, listing.changed_ns)
         if is_same and (listing.modules is not None or self._observed.shorten(path).startswith(_OF_SYSTEM)):
-            return ""
+            return None
         found = read_names(path)
         if listing.modules is None:
             self._observed.listings.setdefault(path, ObservedListing(listing.use, found.names, found.changed_ns))
+            found = remove_tool_state(path, found, self._kinds) if listing.skips_state else found
             is_equal = digest_names(found, listing.patterns) == listing.digest
-            return "" if is_equal else f"the names in {self._show(path)} have changed"
+            return None if is_equal else self._describe(path, "has other entries, and the run lists it")
         for name in sorted(select_modules(found) ^ listing.modules):
-            if is_module_file(name) or self.run.sought_modules & {name, ANY_MODULE}:
-                return f"{self._show(join_path(path, name))} {'is gone' if name in listing.modules else 'is new'}"
-        return ""
+            entry, is_new = join_path(path, name), name not in listing.modules
+            if is_module_file(name) or (is_new and _has_modules(entry)):
+                return self._describe(entry, "is new" if is_new else "is gone")
+        return None
 
     def make_reply(self) -> RunReply:
-        """The result, once `find_change` has found none."""
+        """The result, once `find_miss` has found none."""
         observed, changes = self._observed, dict(self.run.reply.changes)
         changes_system = any(path.startswith(_OF_SYSTEM) for path in changes)
         for path, condition in self.run.paths.items():
@@ -91,7 +104,15 @@ class EntryMatch:
                 dependence = Dependence.CONTENT if condition.is_read else Dependence.STATUS
                 is_name = condition.output or (now and not (condition.has_size or short in changes))
                 observed.paths[path] = Observation(now, Dependence.NAME if is_name else dependence)
+                if condition.output is OutputUse.APPEND and condition.is_empty:
+                    observed.paths[path].dependence = Dependence.EMPTINESS
+        observed.paths |= {path: Observation(status) for path, status in self.run.tool_state.items()}
+        observed.omitted = self.run.omitted
         return replace(self.run.reply, changes=changes, observations=observed, started=time.time())
+
+
+def _has_modules(path: bytes) -> bool:
+    return os.path.isdir(path) and any(map(is_module_file, read_names(path).split()))
 
 
 def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> str:
@@ -108,14 +129,18 @@ def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> s
         return "has changed"
     if (now.modified_ns, now.changed_ns, now.inode) == (before.modified_ns, before.changed_ns, before.inode):
         return ""
-    if condition.has_times:
-        return f"has changed or has another time, which the run may use (see {IGNORE_VARIABLE})"
-    return "has changed" if condition.is_read and hash_version(path, now) != condition.digest else ""
+    if condition.digest and hash_version(path, now) != condition.digest:
+        return "has changed"
+    if not condition.has_times:
+        return ""
+    return _USED_TIME if condition.needs_times else _SAME_CONTENT if condition.digest else _OTHER_TIME
 
 
 def _compare_output(condition: PathCondition, now: FileStatus | None) -> str:
     if now is None:
-        return "" if condition.may_be_absent else "is gone"
+        return "" if condition.may_be_absent and condition.is_empty is not False else "is gone"
+    if condition.is_empty not in (None, not now.size):
+        return "is no longer empty" if now.size else "is empty"
     kind = stat.S_IFDIR if condition.output is OutputUse.ENSURE_FOLDER else stat.S_IFREG
     if stat.S_IFMT(now.mode) != kind or (kind == stat.S_IFREG and now.names > 1):
         return "has been replaced or linked"

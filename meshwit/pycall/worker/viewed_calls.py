@@ -11,6 +11,7 @@ import mmap
 import os
 import socket
 import sys
+import time
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
@@ -54,7 +55,7 @@ class ViewedCalls:
         self._channel.set_inheritable(False)
         os.close(flag)
         self._step: object = None
-        self._refusal = ""
+        self._refusal, self._began = "", time.monotonic()
         self._locked: set[bytes] = set()
         self._shared_folders: dict[str, int] = {}
         self._searched: set[str] = set()
@@ -80,7 +81,7 @@ class ViewedCalls:
         def call(item: Any) -> Any:
             if step != self._step:
                 self.begin(folder, step)
-            ForeignFiles.call_failed = False
+            ForeignFiles.call_failed, self._began = False, time.monotonic()
             try:
                 value = function(item)
             except BaseException as error:
@@ -111,7 +112,7 @@ class ViewedCalls:
         shared = {os.fsencode(os.path.realpath(folder)): lookups for folder, lookups in self._shared_folders.items()}
         searched = set(map(os.path.realpath, self._searched))
         imports = [folder for folder in map(_resolve, sys.path) if folder not in searched]
-        end = CallEnd(has_raised, is_abandoned, sorted(self._locked), shared, imports)
+        end = CallEnd(has_raised, is_abandoned, sorted(self._locked), shared, imports, self._began)
         self._locked, self._shared_folders, self._searched = set(), {}, set()
         if fault := self._request("finish", tuple(end))[1]:
             kinds = _observations.ViewFaultKind

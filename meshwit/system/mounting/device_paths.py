@@ -12,50 +12,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
-KERNEL_FOLDERS: Final = (b"/proc", b"/sys", b"/dev")
+from meshwit.system import known_tools
+
+KERNEL_FOLDERS: Final = known_tools.KERNEL_INTERFACES.entries
 SHARED_MEMORY: Final = b"/dev/shm"
-SYSTEM_FOLDERS: Final = (b"/usr", b"/etc", b"/bin", b"/sbin", b"/lib", b"/lib32", b"/lib64", b"/libx32", b"/nix/store")
+SYSTEM_FOLDERS: Final = known_tools.SYSTEM_SOFTWARE.entries
 DRIVER_FOLDER: Final = b"/.meshwit-drivers"
 SNAP_LAUNCHER: Final = b"/usr/bin/snap"
 WSL_DRIVERS: Final = b"/usr/lib/wsl"
 """The libraries in its `lib` load the actual driver from Windows' driver store, which is mounted beside that."""
-_SERVICES: Final = (
-    b"/run/avahi-daemon",
-    b"/run/dbus",
-    b"/run/nscd",
-    b"/run/nslcd",
-    b"/run/systemd",
-    b"/run/samba",
-    b"/var/lib/sss",
-    b"/tmp/.ICE-unix",
-    b"/tmp/.X11-unix",
-)
-"""Libraries try their sockets unasked, and do without them."""
-_OF_SESSION: Final = (b"at-spi", b"bus", b"dconf", b"doc", b"gvfsd", b"pipewire-0", b"pulse", b"systemd", b"wayland-0")
-_OF_NETWORK: Final = (b"/etc/resolv.conf", b"/etc/hosts", b"/etc/hostname", b"/etc/machine-id")
-_HARDWARE_SERVICES: Final = (
-    b"/run/udev",
-    b"/run/nvidia-fabricmanager",
-    b"/run/nvidia-persistenced",
-    b"/tmp/nvidia-mps",
-)
-"""Drivers use the sockets and pipes in these folders, which work only on the device that has the hardware."""
-_OF_HARDWARE: Final = (
-    *_HARDWARE_SERVICES,
-    WSL_DRIVERS,
-    b"/run/nvidia*",
-    b"/etc/OpenCL/vendors",
-    b"/etc/vulkan/icd.d/nvidia*",
-    b"/usr/share/vulkan/icd.d/nvidia*",
-    b"/usr/share/glvnd/egl_vendor.d/*nvidia*",
-    b"/usr/share/nvidia",
-)
 _DRIVER_LIBRARY_FOLDERS: Final = (WSL_DRIVERS + b"/lib", b"/run/opengl-driver/lib")
 """WSL and NixOS keep drivers here, where `ldconfig` may not know them."""
-_DRIVER_LIBRARY: Final = re.compile(
-    rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|(GLX|EGL|GLESv2|GLESv1_CM|vdpau)_nvidia|dxcore)\.so[\d.]*"
-)
-"""These must have the version of the kernel's driver. The CUDA toolkit need not, so it is the caller's."""
 _INSTRUCTION_SET: Final = re.compile(
     r"avx|amx|ss?se|fma|f16c|bmi|abm|adx|movbe|popcnt|aes|vaes|sha|gfni|v?pclmul|rd(rand|seed)|xop|"
     r"asimd|sve|sme|fp|atomics|crc|pmull|bf16|i8mm|i?lrcpc|rv"
@@ -96,11 +63,12 @@ class DevicePaths(NamedTuple):
 
 def list_device_paths(user: int, *, is_home: bool) -> DevicePaths:
     """The paths for a caller with this user id, on its own device or on another one."""
-    services = (*_SERVICES, *_HARDWARE_SERVICES, *(b"/run/user/%d/%s" % (user, name) for name in _OF_SESSION))
+    services = (*known_tools.LOCAL_SERVICES.expand({"UID": str(user)}), *known_tools.HARDWARE_SERVICES.entries)
     if is_home:
         return DevicePaths({path: path for path in (*KERNEL_FOLDERS, *services) if os.path.exists(path)})
-    hardware = (path for pattern in _OF_HARDWARE for path in glob.glob(pattern))
-    bound = {path: path for path in (*KERNEL_FOLDERS, *_OF_NETWORK, *hardware) if os.path.exists(path)}
+    rows = known_tools.NETWORK_SETTINGS, known_tools.HARDWARE_SERVICES, known_tools.DRIVER_FILES
+    found = (path for row in rows for pattern in row.entries for path in glob.glob(pattern))
+    bound = {path: path for path in (*KERNEL_FOLDERS, *found) if os.path.exists(path)}
     return DevicePaths(bound | {DRIVER_FOLDER + b"/" + name: file for name, file in _list_drivers()}, services)
 
 
@@ -117,7 +85,7 @@ def list_instruction_sets() -> frozenset[str]:
 def _list_drivers() -> list[tuple[bytes, bytes]]:
     found: dict[bytes, bytes] = {}
     for file in _list_libraries():
-        if _DRIVER_LIBRARY.fullmatch(name := os.path.basename(file)) and _has_own_word_size(file):
+        if known_tools.DRIVER_LIBRARIES.matches(name := os.path.basename(file)) and _has_own_word_size(file):
             found.setdefault(name, file)
     search_path = ":".join([*os.get_exec_path(), *map(os.fsdecode, _DRIVER_LIBRARY_FOLDERS)])
     if found and (tool := shutil.which("nvidia-smi", path=search_path)):

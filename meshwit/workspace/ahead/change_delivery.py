@@ -33,6 +33,9 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
+from meshwit.workspace.path_kinds import (
+    is_setting,
+)
 from meshwit.workspace.paths import display_path, have_same_start, is_bytecode, listed_spelling, parents, status_of
 
 _EXPORT_BATCH: Final = 256
@@ -190,8 +193,8 @@ def export_changes(
     """
     missing, batch = [], dict[bytes, PathEntry]()
     for path, found in sorted(state.changed.items()):
-        is_state_of_tool = path.startswith(b"/") and (b"/." in path or found.entry == OMITTED_FOLDER)
-        if found.entry.kind is EntryKind.ABSENT or is_bytecode(path) or is_state_of_tool:
+        is_outer_folder = path.startswith(b"/") and found.entry == OMITTED_FOLDER
+        if found.entry.kind is EntryKind.ABSENT or is_bytecode(path) or is_setting(path) or is_outer_folder:
             continue
         if found.entry.kind is EntryKind.OMITTED or os.path.isabs(path):
             missing.append(path)

@@ -11,7 +11,8 @@ import errno
 import os
 import stat
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -19,9 +20,10 @@ from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.file_leases import is_open_for_writing
-from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.commits import undo
 from meshwit.workspace.commits.journal import FolderJournal, note_job_log
+from meshwit.workspace.commits.outdated_inputs import JobChanges, check_inputs, find_version
+from meshwit.workspace.commits.tool_state import find_contested, select_tool_state
 from meshwit.workspace.commits.transaction_plan import TransactionPlan
 from meshwit.workspace.commits.transactions import (
     Transaction,
@@ -47,8 +49,6 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
-from meshwit.workspace.folder_listing import is_internal_name
-from meshwit.workspace.observations import CurrentFiles, FileStatus, find_outdated
 from meshwit.workspace.paths import (
     display_path,
     have_same_start,
@@ -71,13 +71,14 @@ class CompletionRecord(NamedTuple):
     """Marks a task as done in the same transaction as its changes, by appending to or creating `files`.
 
     Attributes:
-        note: is called before that, with the changes as they take effect and the `AppliedAttempt.conflicts`.
+        note: is called before that, with the changes as they take effect, the `AppliedAttempt.conflicts`, and the
+            paths of those changes that are tool state.
         has_job_log: one of the files is the user's, such as a job log or a result table.
     """
 
     files: Sequence[Path] = ()
     write: Callable[[], object] = lambda: None
-    note: Callable[[Entries, list[str]], object] | None = None
+    note: Callable[[Entries, list[str], Set[bytes]], object] | None = None
     has_job_log: bool = False
 
 
@@ -90,11 +91,13 @@ class AppliedAttempt(NamedTuple):
     Attributes:
         conflicts: describe the changes that were made differently.
         written: the names that files were given.
+        edits: inputs that someone else has changed since it used them.
     """
 
     approval: Approval
     conflicts: list[str]
     written: Sequence[bytes] = ()
+    edits: Sequence[bytes] = ()
 
 
 class Destination:
@@ -113,6 +116,7 @@ class Destination:
         self._journal: FolderJournal | None = None
         self._lock = threading.Lock()
         self._written: set[bytes] = set()
+        self._job_changes = JobChanges(folder, job)
         self._unpruned_bytes = 0
         self._has_work_in_place = self._has_job_log = self.syncs_at_once = False
 
@@ -134,22 +138,24 @@ class Destination:
         """
         if discard := check_findings(attempt) or self._check_paths(attempt):
             return discard
+        if attempt.kinds is not None:
+            attempt = attempt._replace(tool_state=select_tool_state(attempt.changes, attempt.kinds))
         try:
             locks = _exclude_lock_holders(attempt)
         except BlockingIOError as error:
-            return Discard(
-                DiscardReason.LOCKED, f"opened {display_path(error.filename)}, which another program has locked"
-            )
+            detail = f"opened {display_path(error.filename)}, which another program has locked"
+            return Discard(DiscardReason.LOCKED, detail, [error.filename])
         with locks:
             return self._commit(attempt, label, record)
 
     def _commit(self, attempt: Attempt, label: str, record: CompletionRecord) -> AppliedAttempt | Discard:
         if not attempt.changes:
             with FOLDER_LOCK:
-                if discard := _check_observations(attempt):
-                    return discard
+                conflicts, edits = check_inputs(attempt, self._job_changes)
+            if conflicts:
+                return describe_conflict(conflicts)
             record.write()
-            return AppliedAttempt(Approval({}, set()), [])
+            return AppliedAttempt(Approval({}, set()), [], edits=edits)
         with self._lock:
             if self._journal is None or not self._journal.path.exists():
                 self._journal = FolderJournal.create(self._folder, self.job, self.title)
@@ -161,6 +167,8 @@ class Destination:
                 note_job_log(self._journal.path)
             with self._journal.locked():
                 outcome = self._apply(self._journal, attempt, label, record)
+                if isinstance(outcome, Discard) and outcome.paths and attempt.tool_state >= set(outcome.paths):
+                    outcome = self._apply(self._journal, attempt, label, record)  # it changed during staging
             if self._unpruned_bytes > undo.PRUNE_EVERY_BYTES:
                 self._unpruned_bytes = 0
                 undo.prune()
@@ -187,19 +195,19 @@ class Destination:
     def _apply(
         self, journal: FolderJournal, attempt: Attempt, label: str, record: CompletionRecord
     ) -> AppliedAttempt | Discard:
-        if discard := _check_observations(attempt):
-            return discard
-        current: dict[bytes, CurrentPath] = {}
-        for path in sorted(attempt.paths):
-            above = (parent for parent in parents(path) if parent in attempt.changes)
-            is_new = any(current[parent].entry.kind is not EntryKind.FOLDER for parent in above)  # such as a link
-            current[path] = CurrentPath() if is_new else self._look_up(path, attempt)
+        conflicts, edits = check_inputs(attempt, self._job_changes)
+        if conflicts:
+            return describe_conflict(conflicts)
+        current = self._look_up_all(attempt)
+        if attempt.tool_state and (contested := find_contested(attempt, current, partial(self._is_in_use, attempt))):
+            changes = {path: change for path, change in attempt.changes.items() if path not in contested}
+            attempt = attempt._replace(changes=changes, tool_state=attempt.tool_state - contested)
         if isinstance(verdict := validate(attempt, current), Discard):
             return verdict
         plan = TransactionPlan(self._folder, journal, attempt, current, label)
         plan.add(verdict.actions)
         if record.note is not None:
-            record.note(plan.describe(verdict.actions), plan.conflicts)
+            record.note(plan.describe(verdict.actions), plan.conflicts, attempt.tool_state)
         plan.transaction.records = [(os.fsencode(file.absolute()), _size_of(file)) for file in record.files]
         try:
             with journal.staging([file.spare for file in plan.staged]):
@@ -223,9 +231,34 @@ class Destination:
             return Discard(DiscardReason.SPECIAL, f"changed files {cause}")
         self._written.update(path for path, action in verdict.actions.items() if action in _WRITES)
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
-        self.kept_files += len(kept)
+        self.kept_files += len(set(kept) - attempt.tool_state)
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)
-        return AppliedAttempt(verdict, plan.conflicts + notes, [step.path for step in plan.transaction.placed])
+        return AppliedAttempt(verdict, plan.conflicts + notes, [step.path for step in plan.transaction.placed], edits)
+
+    def _look_up_all(self, attempt: Attempt) -> dict[bytes, CurrentPath]:
+        current: dict[bytes, CurrentPath] = {}
+        for path in sorted(attempt.paths):
+            above = (parent for parent in parents(path) if parent in attempt.changes)
+            is_new = any(current[parent].entry.kind is not EntryKind.FOLDER for parent in above)  # such as a link
+            current[path] = CurrentPath() if is_new else self._look_up(path, attempt)
+        # A copy reports its reads in this way.
+        read = (path for path in attempt.findings.read or () if path in current and path in attempt.seen)
+        outdated = [path for path in read if attempt.seen[path].version != current[path].entry.version]
+        of_tasks = self._job_changes.select(outdated)
+        for path in outdated:
+            is_edit = attempt.accepts_edits_after_ns is not None and path not in of_tasks
+            if is_edit or (attempt.kinds and attempt.kinds.is_tool_state(path)):
+                current[path] = current[path]._replace(may_differ=True)
+        return current
+
+    def _is_in_use(self, attempt: Attempt, path: bytes) -> bool:
+        """See `find_contested`."""
+        file, observed = self._folder / os.fsdecode(path), attempt.observations
+        now, seen = find_version(os.fsencode(file)), observed and observed.paths.get(observed.lengthen(path))
+        if seen and (seen.status and seen.status.version) != (now and now.version):
+            return True
+        is_file = now is not None and stat.S_ISREG(now.mode)
+        return is_file and is_open_for_writing(file) and not SYSTEM.is_on_network(file.parent)
 
     def _find_edited(self, transaction: Transaction, current: dict[bytes, CurrentPath]) -> list[bytes]:
         """The files to be replaced that have changed during staging, which takes seconds for a large output."""
@@ -288,6 +321,7 @@ def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
     if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
         return contextlib.ExitStack()
     paths = attempt.observations.list_lockable(attempt.changes)
+    paths = list(filter(attempt.kinds.is_data, paths)) if attempt.kinds else paths
     changing = {
         attempt.observations.lengthen(path) for path, change in attempt.changes.items() if not change.is_empty_file
     }
@@ -295,30 +329,6 @@ def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
         paths, LOCKED_S, is_writer=bool(attempt.changes), changing=changing
     )
     return locks
-
-
-def _check_observations(attempt: Attempt) -> Discard | None:
-    """An attempt that cannot be repeated keeps what it has, beside what others have written."""
-    if attempt.observations is None or not attempt.can_repeat:
-        return None
-    now = CurrentFiles(_find_version, _list_names)
-    outdated = find_outdated(attempt.observations, attempt.changes, attempt.known, now)
-    return describe_conflict(outdated) if outdated else None
-
-
-def _find_version(path: bytes) -> FileStatus | None:
-    try:
-        found = read_current_status(path)
-    except (OSError, ValueError):
-        return None
-    return FileStatus(found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, inode=found.st_ino)
-
-
-def _list_names(path: bytes) -> list[bytes]:
-    try:
-        return [name for name in os.listdir(path) if not is_internal_name(name)]
-    except (OSError, ValueError):
-        return []
 
 
 def _size_of(file: Path) -> int:

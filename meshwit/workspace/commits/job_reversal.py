@@ -110,7 +110,7 @@ class _Reversal:
         self, journal: FolderJournal, transaction: Transaction, left: dict[bytes, str], absent: set[bytes]
     ) -> None:
         def complete(paths: set[bytes]) -> set[bytes]:
-            return {os.path.join(journal.header.folder, path) for path in paths}
+            return {os.path.join(journal.header.folder, path) for path in paths - transaction.tool_state}
 
         self.missing += left.values()
         staged, targets = set(transaction.list_staged()), {step.path for step in transaction.placed}
@@ -127,7 +127,7 @@ class _Reversal:
 def _describe_lost_original(transaction: Transaction) -> str:
     """Kept files expire. Those in the job's folder can also be changed, by a command such as `find -exec`."""
     for step in transaction.taken:
-        if step.is_moved:
+        if step.is_moved or step.path in transaction.tool_state:
             continue
         if (status := status_of(step.spare)) is None:
             return f"{display_path(step.path)} is no longer kept"
@@ -138,7 +138,8 @@ def _describe_lost_original(transaction: Transaction) -> str:
 
 def _select_leftovers(transaction: Transaction, obstructed: set[bytes]) -> Transaction:
     """Return the steps that an earlier reversal could not take: for these paths, and for files that are still kept."""
-    taken = [step for step in transaction.taken if step.path in obstructed or os.path.lexists(step.spare)]
+    of_data = (step for step in transaction.taken if step.path not in transaction.tool_state)
+    taken = [step for step in of_data if step.path in obstructed or os.path.lexists(step.spare)]
     paths, spares = obstructed | {step.path for step in taken}, {step.spare for step in taken}
     staged = set(transaction.list_staged())
     placed = [

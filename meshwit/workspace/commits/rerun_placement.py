@@ -95,7 +95,6 @@ class RepeatPolicy:
         has_home: the caller's device can run the job.
         requires_view: no run may use a copy.
         distrusts_failures: they do not count, although that device is away.
-        counts: the repeats by reason.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
     """
@@ -103,7 +102,6 @@ class RepeatPolicy:
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
         self.has_home, self.allows_repeats = True, allows_repeats
         self.requires_view = self.distrusts_failures = False
-        self.counts: Counter[DiscardReason] = Counter()
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE
         self.file_uses: dict[bytes, FileUse] = {}
@@ -130,7 +128,6 @@ class RepeatPolicy:
         if discard.reason is DiscardReason.NO_VIEW and course.may_view:
             if self.requires_view:
                 return None
-            self.counts[discard.reason] += 1
             return course._replace(may_view=False, cause=discard.detail)
         place = self._choose_place(course, discard, attempt)
         if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed):
@@ -145,7 +142,6 @@ class RepeatPolicy:
             place = RunPlace.ALONE if discard.reason is DiscardReason.CONFLICT else course.place
             if course.place is RunPlace.ALONE and course.stays >= SAME_PLACE_MAX:
                 return None
-        self.counts[discard.reason] += 1
         stays = course.stays + 1 if place is course.place else 0
         course = course._replace(place=place, stays=stays, cause=discard.detail)
         if discard.reason is DiscardReason.UNSENT:

@@ -63,7 +63,7 @@ class TransactionPlan:
     def __init__(
         self, folder: Path, journal: FolderJournal, attempt: Attempt, current: dict[bytes, CurrentPath], label: str
     ) -> None:
-        self.transaction = Transaction(time.time_ns())
+        self.transaction = Transaction(time.time_ns(), tool_state=set(attempt.tool_state))
         self.staged: list[StagedFile] = []
         self.conflicts: list[str] = []
         self._folder, self._journal, self._attempt, self._label = folder, journal, attempt, label

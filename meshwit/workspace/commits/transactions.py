@@ -104,6 +104,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         folder_times: of the removed folders.
         records: files that record the task as done, with their earlier sizes; -1 if they did not exist.
         renamed: files that go straight to a free name, so that a kill never hides them. `spare` is the old name.
+        tool_state: paths at which a step may fail to take effect, or to be reversed, without anyone being told.
     """
 
     at_ns: int
@@ -116,6 +117,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     records: list[tuple[bytes, int]] = []
     folder_times: list[tuple[bytes, int]] = []
     renamed: list[Placed] = []
+    tool_state: set[bytes] = set()
 
     @property
     def only_adds(self) -> bool:
@@ -131,6 +133,12 @@ class Transaction(msgspec.Struct, omit_defaults=True):
     def is_evident(self) -> bool:
         """Whether the names in the folder alone show that all steps have been taken."""
         return not (self.records or self.appended or self.attributes or self.removed_folders)
+
+    def list_changed(self) -> list[bytes]:
+        """Return every path that it changes."""
+        steps = self.taken + self.placed + self.appended + self.attributes + self.renamed
+        folders = [path for path, _ in self.removed_folders + self.made_folders]
+        return [step.path for step in steps] + [step.spare for step in self.renamed] + folders
 
     def list_unsynced(self) -> list[bytes]:
         """Return the spare names of the new contents that were not synced when they were staged."""
@@ -165,19 +173,20 @@ def checksum_of(file: BinaryIO) -> int:
 
 
 class TransactionSteps:
-    """Performs or reverses a transaction. Methods raise OSError.
-
-    Attributes:
-        notes: for the user, about each path that was left as it is.
-    """
+    """Performs or reverses a transaction. Methods raise OSError."""
 
     def __init__(self, folder: Path, transaction: Transaction) -> None:
-        self.notes: dict[bytes, str] = {}
+        self._notes: dict[bytes, str] = {}
         self._folder, self._transaction = folder, transaction
         self._linked: set[bytes] = set()
         self._kept = {step.path: step.spare for step in transaction.taken if not step.is_moved}
         paths = {step.path for step in transaction.taken} | {step.path for step in transaction.placed}
         self._spellings = Counter(fold_name(os.fsdecode(path)) for path in paths)
+
+    @property
+    def notes(self) -> dict[bytes, str]:
+        """For the user, about each path of data that was left as it is."""
+        return {path: note for path, note in self._notes.items() if path not in self._transaction.tool_state}
 
     def take(self) -> None:
         """The first phase."""
@@ -196,7 +205,7 @@ class TransactionSteps:
             try:
                 self._file(path).rmdir()
             except OSError as reason:
-                self.notes[path] = f"the folder {display_path(path)} is kept: {reason.strerror}"
+                self._notes[path] = f"the folder {display_path(path)} is kept: {reason.strerror}"
         for path, mode in self._transaction.made_folders:
             self._file(path).mkdir()
             self._set_attributes(path, mode | 0o700, 0)
@@ -256,7 +265,7 @@ class TransactionSteps:
             if step.is_moved:  # its spare name is hidden
                 with contextlib.suppress(*_OBSTACLES):
                     spare = spare.rename(next(free_names(spare.with_name(self._file(step.path).name), "restored")))
-            self.notes[step.path] = f"{display_path(step.path)} was changed afterwards; its earlier version is {spare}"
+            self._notes[step.path] = f"{display_path(step.path)} was changed afterwards; its earlier version is {spare}"
         for path, modified_ns in self._transaction.folder_times:
             with contextlib.suppress(*_OBSTACLES):
                 if self._file(path).is_dir():
@@ -276,7 +285,7 @@ class TransactionSteps:
         try:
             yield
         except _OBSTACLES as reason:
-            self.notes[path] = f"{display_path(path)} stays as it is: {reason.strerror}"
+            self._notes[path] = f"{display_path(path)} stays as it is: {reason.strerror}"
 
     def _reset_attributes(self, change: AttributeChange) -> None:
         if (status := status_of(self._file(change.path))) is None:
@@ -343,11 +352,11 @@ class TransactionSteps:
             self._note_changed(addition.path)
 
     def _note_changed(self, path: bytes) -> None:
-        self.notes[path] = f"{display_path(path)} was changed afterwards, and stays as it is"
+        self._notes[path] = f"{display_path(path)} was changed afterwards, and stays as it is"
 
     def _note_missing(self, path: bytes, moved_to: bytes) -> None:
         cause = f"it was moved to {display_path(moved_to)}, and then changed or removed"
-        self.notes[path] = f"{display_path(path)} is not restored: {cause}"
+        self._notes[path] = f"{display_path(path)} is not restored: {cause}"
 
     def _set_attributes(self, path: bytes, mode: int, modified_ns: int) -> None:
         file = self._file(path)

@@ -12,12 +12,16 @@ is therefore a conflict, and its repeat reveals how the job uses that file. A vi
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Container, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence, Set
 from functools import cached_property
 from typing import Final, NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
-from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFaultKind
+from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+    is_setting,
+)
 from meshwit.workspace.paths import display_path, is_bytecode, link_destination, parents
 
 
@@ -99,6 +103,9 @@ class Attempt(NamedTuple):
         replaceable: files that earlier tries of the same task left.
         observations: if it ran in a view. Its changes may then have absolute paths.
         known: what else `find_outdated` needs.
+        kinds: None if all its changes count as data.
+        tool_state: those of its changes that it can do without; `Destination` fills this in.
+        accepts_edits_after_ns: edits after this time to files that it only read do not discard it. None accepts none.
     """
 
     changes: Entries
@@ -117,6 +124,9 @@ class Attempt(NamedTuple):
     replaceable: Container[bytes] = ()
     observations: TaskObservations | None = None
     known: KnownUses = KnownUses()
+    kinds: PathKinds | None = None
+    tool_state: Set[bytes] = frozenset()
+    accepts_edits_after_ns: int | None = None
 
     @classmethod
     def in_view(cls, changes: Entries, observed: TaskObservations) -> Attempt:
@@ -148,6 +158,7 @@ class Attempt(NamedTuple):
         """The files that it has deleted, and not moved."""
         sources = {change.source for change in self.changes.values()}
         gone = (path for path, change in self.changes.items() if change.kind is EntryKind.ABSENT)
+        gone = (path for path in gone if not (self.kinds and self.kinds.is_tool_state(path)))
         return [
             path for path in gone if path not in sources and self.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FILE
         ]
@@ -162,6 +173,7 @@ class CurrentPath(NamedTuple):
         has_other_names: it has hard links.
         is_from_job: a concurrent task of the job wrote it.
         is_being_written: the attempt wrote to it, and another process has it open for writing, as with a live log.
+        may_differ: a change to it does not discard an attempt that only read it.
     """
 
     entry: PathEntry = ABSENT_ENTRY
@@ -170,18 +182,19 @@ class CurrentPath(NamedTuple):
     has_other_names: bool = False
     is_from_job: bool = False
     is_being_written: bool = False
+    may_differ: bool = False
 
 
 def check_findings(attempt: Attempt) -> Discard | None:
     """The part of `validate` that does not depend on the folder."""
     findings = attempt.findings
-    if (observed := attempt.observations) and observed.fault:
-        fault = observed.fault
+    if (observed := attempt.observations) and (fault := observed.fault or _find_omitted_data(attempt, observed)):
         return Discard(_OF_FAULTS[fault.kind], fault.detail, [observed.shorten(fault.path)] if fault.path else ())
     if findings.programs:
         return Discard(DiscardReason.PROGRAM, f"lacked the program {findings.programs[0]}")
     if findings.outside:
-        return Discard(DiscardReason.OUTSIDE, f"used {display_path(findings.outside)} outside its copy of the folder")
+        detail = f"used {display_path(findings.outside)} outside its copy of the folder"
+        return Discard(DiscardReason.OUTSIDE, detail, [findings.outside])
     if attempt.missed:
         path = min(attempt.missed)
         is_folder = path == b"." or attempt.seen.get(path, ABSENT_ENTRY).kind is EntryKind.FOLDER
@@ -196,6 +209,11 @@ def check_findings(attempt: Attempt) -> Discard | None:
             DiscardReason.DELETION, f"deleted {display_path(lost)} and left no file of a similar name", [lost]
         )
     return None
+
+
+def _find_omitted_data(attempt: Attempt, observed: TaskObservations) -> ViewFault | None:
+    is_tool_state = attempt.kinds.is_tool_state if attempt.kinds else lambda _: False
+    return next((fault for path, fault in observed.omitted.items() if not is_tool_state(path)), None)
 
 
 def describe_conflict(paths: Sequence[bytes]) -> Discard:
@@ -264,7 +282,9 @@ class _Validation:
             return error.discard
         if self._attempt.can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
             inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
-            self._conflicts += [path for path in inputs if not self._is_unchanged(path)]
+            self._conflicts += [
+                path for path in inputs if not (self._is_unchanged(path) or self._current[path].may_differ)
+            ]
         if self._conflicts:
             return describe_conflict(self._conflicts)
         return Approval(actions, self._overwritten)
@@ -280,8 +300,6 @@ class _Validation:
 
     def _decide(self, path: bytes, change: PathEntry) -> FileAction | None:
         self._check_access(path)
-        if self._attempt.observations and is_bytecode(path) and not self._is_unchanged(path):
-            return None
         if change.kind is EntryKind.ABSENT:
             return self._decide_deletion(path)
         if change.kind is EntryKind.FOLDER:
@@ -322,7 +340,8 @@ class _Validation:
                 )
             is_hidden = parent.rpartition(b"/")[2].startswith(b".") and now.kind is EntryKind.FOLDER
             is_sent = self._seen_entry(parent).kind is EntryKind.FOLDER and not self._seen_entry(parent).is_partial
-            if is_hidden and not (attempt.sees_all or is_sent or self._current[parent].is_from_job):
+            is_open = attempt.sees_all or is_sent or self._current[parent].is_from_job or path in attempt.tool_state
+            if is_hidden and not is_open:
                 raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(parent), [parent])
 
     def _check_link(self, path: bytes, change: PathEntry) -> None:
@@ -338,7 +357,7 @@ class _Validation:
         if self._seen_entry(path).kind is EntryKind.FOLDER and self._current_entry(path).kind is EntryKind.ABSENT:
             return None
         if not self._is_unchanged(path):
-            return None if is_bytecode(path) else self._conflict(path, None)
+            return self._conflict(path, None)
         return None if self._current_entry(path).kind is EntryKind.ABSENT else FileAction.DELETE
 
     def _decide_folder(self, path: bytes) -> FileAction | None:
@@ -382,11 +401,11 @@ class _Validation:
             return FileAction.PUT
         if change.source == path and change.is_empty_file and now.kind is EntryKind.FILE and not now.size:
             return FileAction.SET_ATTRIBUTES  # a lock file must keep its inode
-        if self._is_state_of_tool(path):
+        if self._is_shared_setting(path):
             return None if current.has_result else FileAction.PUT
         if self._is_unchanged(path):
             is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs
-            if path in attempt.replaceable or (attempt.is_finished and not is_rival):
+            if path in attempt.replaceable or path in attempt.tool_state or (attempt.is_finished and not is_rival):
                 if current.has_other_names and change.source == path:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {display_path(path)}, which has hard links")
                 if current.is_being_written:
@@ -394,23 +413,22 @@ class _Validation:
                         DiscardReason.SPECIAL, f"modified {display_path(path)}, which a program has open"
                     )
                 return FileAction.PUT
-        elif is_bytecode(path) or (current.has_result and not now.size):
+        elif current.has_result and not now.size:
             return None
         elif not is_overwrite and self._attempt.can_repeat:
             return self._conflict(path, None)
         return None if current.has_result else FileAction.KEEP_BOTH
 
-    def _is_state_of_tool(self, path: bytes) -> bool:
-        """Whether a path is hidden and outside the folder, and another run has written it too. Nobody wants both."""
-        is_hidden = path.startswith(b"/") and b"/." in path and self._current_entry(path).kind is EntryKind.FILE
-        return is_hidden and self._attempt.is_finished and self._current[path].is_from_job
+    def _is_shared_setting(self, path: bytes) -> bool:
+        """Whether another run has written the same setting. The last version stays, as it would in a loop."""
+        is_file = self._current_entry(path).kind is EntryKind.FILE
+        return is_setting(path) and is_file and self._attempt.is_finished and self._current[path].is_from_job
 
     @cached_property
     def _follows_other_runs(self) -> bool:
         """True if it has updated what another run wrote. Then it comes later, and replaces that run's outputs."""
-        shared = (
-            path for path in self._read or () if path in self._attempt.changes and self._current[path].is_from_job
-        )
+        data = self._attempt.changes.keys() - self._attempt.tool_state
+        shared = (path for path in self._read or () if path in data and self._current[path].is_from_job)
         return any(not self._is_overwrite(path, self._attempt.changes[path]) for path in shared)
 
     def _is_overwrite(self, path: bytes, change: PathEntry) -> bool:
@@ -429,8 +447,8 @@ class _Validation:
         return otherwise
 
     def _removes_content(self, path: bytes, action: FileAction) -> bool:
-        is_file = self._current_entry(path).kind is EntryKind.FILE
-        return is_file and action in (FileAction.DELETE, FileAction.PUT, FileAction.MOVE) and not is_bytecode(path)
+        is_data = self._current_entry(path).kind is EntryKind.FILE and path not in self._attempt.tool_state
+        return is_data and action in (FileAction.DELETE, FileAction.PUT, FileAction.MOVE)
 
     def _is_unread(self, path: bytes) -> bool:
         """True if the run had content at this path, and did not look at it."""

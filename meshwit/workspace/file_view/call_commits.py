@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import sys
 import threading
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +22,10 @@ from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.queries import CommitChanges, ViewFaultError
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    PathKinds,
+    PathRoots,
+)
 from meshwit.workspace.paths import display_path, parents, status_of
 
 LOCK_S: Final = 10.0
@@ -29,7 +35,8 @@ LOCK_S: Final = 10.0
 class CallCommits:
     """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking."""
 
-    def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
+    def __init__(self, folder: bytes, roots: PathRoots, store: BlobSource, job: str, title: str) -> None:
+        self._roots = roots
         self._folder, self._log, self._lock = folder, AttemptLog(job), threading.Lock()
         self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
         self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
@@ -42,35 +49,45 @@ class CallCommits:
                 one, and only the locks that both take keep them apart.
         """
         query.observations.folder = self._folder
+        kinds = PathKinds(self._folder, self._roots, changed=query.changes)
+        # A worker process lasts, so it may have looked at a file before the caller changed it and submitted this call.
+        began_ns = time.time_ns() - int(query.seconds * 1e9)
+        accepts_edits = query.seconds and not (query.possible_lock or any(map(kinds.is_data, query.locked)))
         with contextlib.ExitStack() as stack:
-            obstacle = _take_locks(query, stack) if query.changes else ""
+            obstacle = _take_locks(query, kinds, stack) if query.changes else ""
             stack.enter_context(self._lock)
             observed = _observe_now(query) if query.is_live else query.observations
             attempt = Attempt.in_view(query.changes, observed)
-            attempt = attempt._replace(replaceable=query.changes, keeps_conflicts=query.is_live)
+            attempt = attempt._replace(
+                replaceable=query.changes,
+                keeps_conflicts=query.is_live,
+                kinds=None if query.is_live else kinds,  # the ranks of a training wait for each other's files
+                accepts_edits_after_ns=began_ns if accepts_edits else None,
+            )
             outcome: AppliedAttempt | Discard
             if has_home and obstacle:
                 outcome = Discard(DiscardReason.SPECIAL, obstacle)
             else:
                 outcome = self._destination.apply(attempt, device)
-        self._log.add(item, device, attempt, outcome.detail if isinstance(outcome, Discard) else "")
+        self._log.add(item, device, attempt, outcome if isinstance(outcome, Discard) else None)
         if isinstance(outcome, Discard):
             is_conflict = outcome.reason is DiscardReason.CONFLICT
             raise ViewFaultError(ViewFaultKind.CHANGED if is_conflict else ViewFaultKind.SPECIAL, outcome.detail)
 
 
-def _take_locks(query: CommitChanges, stack: contextlib.ExitStack) -> str:
+def _take_locks(query: CommitChanges, kinds: PathKinds, stack: contextlib.ExitStack) -> str:
     """Returns why the changes cannot be kept apart from calls in place. Replacing a file would undo its locks."""
     observed, changes = query.observations, query.changes
-    if patched := [path for path in map(observed.shorten, query.patched) if path in changes]:
+    needed = {path for path in changes if not kinds.is_tool_state(path)}
+    if patched := [path for path in map(observed.shorten, query.patched) if path in needed]:
         return f"wrote into {display_path(patched[0])}"
-    if query.possible_lock and (updated := next(filter(observed.was_read, changes), None)):
+    if query.possible_lock and (updated := next(filter(observed.was_read, sorted(needed)), None)):
         return (
             f"updated {display_path(updated)}, "
             f"and may have used {display_path(observed.shorten(query.possible_lock))} as a lock"
         )
     to_lock = []
-    for path in query.locked:
+    for path in itertools.filterfalse(kinds.is_tool_state, query.locked):
         change, status = changes.get(short := observed.shorten(path)), status_of(path)
         if status is None and change and change.content:  # a new output, which a library locks as it writes
             continue

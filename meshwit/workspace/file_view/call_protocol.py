@@ -41,6 +41,7 @@ class CallEnd(NamedTuple):
         locked: see `CommitChanges`.
         shared_folders: see `TaskObservations`; each with the number of lookups that making it takes.
         import_folders: those of its module path that only imports have listed.
+        began: by the monotonic clock, which all processes share.
     """
 
     has_raised: bool
@@ -48,3 +49,4 @@ class CallEnd(NamedTuple):
     locked: list[bytes]
     shared_folders: dict[bytes, int]
     import_folders: list[str]
+    began: float

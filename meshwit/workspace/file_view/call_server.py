@@ -18,6 +18,7 @@ import socket
 import sys
 import tempfile
 import threading
+import time
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -57,6 +58,7 @@ class _CallServer:
         caller = python.caller
         profile = self._link.ask(DescribeCaller()).caller
         assert profile is not None
+        self._roots = profile.roots
         self.paths = _list_paths(python)._replace(generated=profile.account_files)
         shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
         source = RemoteFiles(python.device, self._link)
@@ -75,7 +77,7 @@ class _CallServer:
         match message:
             case ("begin", bytes(folder), job):
                 try:
-                    self.view.begin(folder, job)
+                    self.view.begin(folder, job, self._roots)
                 except ViewFaultError as error:
                     self.view.fail(error.fault)
                 return ("begun",)
@@ -113,6 +115,7 @@ class _CallServer:
             locked=locked,
             patched=outcome.patched,
             possible_lock=next(lock_names, b""),
+            seconds=0.0 if outcome.has_open_data else time.monotonic() - end.began,
         )
         try:
             self._link.ask(query)

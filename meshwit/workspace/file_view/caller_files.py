@@ -39,6 +39,9 @@ class FileSource(Protocol):
     def begin_task(self) -> None:
         """From now on, show nothing that is older than this moment."""
 
+    def forget_statuses(self) -> None:
+        """The same within a task."""
+
     def status(self, path: bytes, *, is_fresh: bool = False) -> FileStatus | None:
         """None if nothing has this name. With `is_fresh`, it is that of this moment."""
 
@@ -59,6 +62,9 @@ class CallerFiles:
         self._user = os.geteuid()
 
     def begin_task(self) -> None:
+        """Nothing is cached."""
+
+    def forget_statuses(self) -> None:
         """Nothing is cached."""
 
     def refresh(self, paths: Iterable[bytes]) -> None:

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system import known_tools
+from meshwit.system.known_entries import name_tool
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SNAP_LAUNCHER
 from meshwit.system.mounting.fuse import (
     OPENED_TO_EXECUTE,
@@ -37,12 +39,13 @@ from meshwit.workspace.observations import (
     Dependence,
     ViewFaultKind,
 )
-from meshwit.workspace.paths import display_path, is_bytecode
+from meshwit.workspace.path_kinds import (
+    PathKind,
+)
+from meshwit.workspace.paths import display_path, is_bytecode, is_shared_library
 
 ENTRY_S: Final = 1
 """After this time the kernel looks up a name again, which shows that a task is waiting for a change."""
-_CHANGES_OWNERS: Final = frozenset({b"chgrp", b"chown", b"setfacl"})
-"""The kernel refuses their calls without asking, since the namespace has only one user and group."""
 _NEW_INODES: Final = 1 << 62
 
 
@@ -85,6 +88,7 @@ class ViewFilesystem:
         self._folders: dict[int, _FolderHandle] = {}
         self._handles = itertools.count(1)
         self._disks: dict[int, int] = {}
+        self._reopening: dict[int, bytes] = {}
 
     def list_open(self) -> list[tuple[ViewNode, bool]]:
         """The open files, and whether each may be written other than by appending."""
@@ -98,7 +102,7 @@ class ViewFilesystem:
         if parent.origin == MEMORY_PROBE:
             path = join_path(SHARED_MEMORY, name)
             raise (
-                describe_memory_use(path) if self.guards_memory and record.first_status(path) else refuse(errno.ENOENT)
+                describe_memory_use(path) if self.guards_memory and record.find_status(path) else refuse(errno.ENOENT)
             )
         is_callers = bool(parent.origin) and name not in parent.children
         path = join_path(parent.origin, name)
@@ -107,8 +111,7 @@ class ViewFilesystem:
         if (node := self._layer.find(parent, name)) is None:
             if is_callers and path in self._layer.system_paths:
                 return None
-            if is_callers and self._layer.was_folder(path):
-                record.note_removed_folder(path, self.thread)
+            record.note_absence(path if is_callers else join_path(self._layer.locate(parent), name), self.thread)
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
@@ -375,11 +378,13 @@ class ViewFilesystem:
     def _open(self, node: ViewNode, flags: int) -> OpenedFile:
         access = flags & os.O_ACCMODE
         self._layer.record.note_open(node.name, self.thread)
+        is_second_try = self._reopening.pop(self.thread, None) == node.origin
         if node.is_retired and (access != os.O_RDONLY or not node.handles):
-            raise refuse(errno.ESTALE)  # the kernel looks up its name again
+            raise self._ask_to_reopen(node)
         if flags & OPENED_TO_EXECUTE:
             self._require(node, MAY_ENTER)
-            if node.name in _CHANGES_OWNERS:
+            self._layer.record.note_start(tool := name_tool(node.name), self.thread)
+            if known_tools.OWNER_CHANGERS.matches(tool):  # the kernel would refuse their calls without asking
                 raise ViewFaultError(ViewFaultKind.SPECIAL, f"ran {display_path(node.name)}")
             if node.origin == SNAP_LAUNCHER:  # a confined snap could not see a copy either
                 raise ViewFaultError(ViewFaultKind.SPECIAL, "ran a snap")
@@ -391,7 +396,33 @@ class ViewFilesystem:
             self._require(node, MAY_READ)
         if access != os.O_RDONLY or flags & os.O_TRUNC:
             self._check_write(node)
+            if node.status and not node.status.size:
+                self._layer.record.observed.possible_locks.add(node.origin)
+        try:
+            self._hold_content(node, flags)
+        except ViewFaultError as error:
+            if error.fault.kind is not ViewFaultKind.CHANGED or is_second_try:
+                raise
+            self._layer.record.catch_up()
+            raise self._ask_to_reopen(node) from None
         return self._add_handle(node, flags)
+
+    def _ask_to_reopen(self, node: ViewNode) -> OSError:
+        """After this error the kernel looks up the name again, but only once."""
+        self._reopening[self.thread] = node.origin
+        return refuse(errno.ESTALE)
+
+    def _hold_content(self, node: ViewNode, flags: int) -> None:
+        access, source = flags & os.O_ACCMODE, self._layer.source
+        is_unread = flags & os.O_TRUNC or (access == os.O_WRONLY and flags & os.O_APPEND)
+        is_cached = access == os.O_RDONLY and len(node.read_blocks) == count_blocks(node.size)  # by the kernel
+        if node.status is None or node.content or node.is_system or is_unread or is_cached:
+            return
+        may_hold_all = BLOCK_BYTES < node.size <= source.room and not is_shared_library(node.name)
+        if may_hold_all and self._layer.record.classify(node.origin) is PathKind.TOOL_STATE:
+            source.hold(node.origin, node.status, node.size)
+        elif access != os.O_WRONLY:
+            source.hold(node.origin, node.status, min(node.size, BLOCK_BYTES))
 
     def _check_write(self, node: ViewNode) -> None:
         """Changes are applied by replacing a file, which takes more rights than writing to it."""
@@ -460,6 +491,8 @@ class ViewFilesystem:
             node.writers -= writes
             if node.content and not node.handles:
                 node.content.close()
+            elif node.status and not node.handles:
+                self._layer.source.release(node.origin, node.status)
             if writes:
                 self._on_complete(None)
 

@@ -19,6 +19,10 @@ from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.file_view.write_layer import WriteLayer
 from meshwit.workspace.observations import IS_OWN, Dependence, FileStatus, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    PathKind,
+    classify_by_names,
+)
 from meshwit.workspace.paths import display_path
 
 HOLE_BYTES_MAX: Final = 32 * 10**6
@@ -30,11 +34,12 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
     """The changes, but for the files that are `unfinished`. Raises ViewFaultError and OSError."""
     record = layer.record
     changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
+    by_names = classify_by_names()
     first_names: dict[ViewNode, bytes] = {}
     walked = sorted(layer.walk(), key=lambda found: found[0] != found[1].origin)
     name_counts = Counter(node for _, node in walked)
     for path, node in walked:
-        if node in unfinished:
+        if node in unfinished or by_names.classify(path) is PathKind.DEVICE:
             continue
         if node.origin and node.content and name_counts[node] > 1:
             node.content.appended_from = None  # both names get the whole new version
@@ -42,13 +47,23 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
             is_written = first in changes and changes[first].content is not None
             original = record.observed.shorten(first if is_written else node.origin or first)
             changes[path] = _describe_link(node, path, original, is_callers=bool(node.origin) and not is_written)
-        elif (change := _describe(layer, packer, path, node)) is not None:
+            continue
+        try:
+            change = _describe(layer, packer, path, node)
+        except ViewFaultError as error:
+            is_alone = node.origin in (b"", path) and name_counts[node] == 1
+            if not (is_alone and record.classify(path) is PathKind.TOOL_STATE):
+                raise
+            record.observed.omitted[record.observed.shorten(path)] = error.fault
+            continue
+        if change is not None:
             changes[path] = change
         elif node.origin == path:  # it was moved away and back
             changes.pop(path, None)
     return {
         record.observed.shorten(path): msgspec.structs.replace(change, source=record.observed.shorten(change.source))
         for path, change in changes.items()
+        if by_names.classify(path) is not PathKind.DEVICE
     }
 
 

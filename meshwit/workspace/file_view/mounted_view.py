@@ -26,6 +26,7 @@ from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
+from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.layer_changes import collect_changes
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
@@ -36,6 +37,13 @@ from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
 from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.interrupted_runs import WrittenNames, make_private_folder
 from meshwit.workspace.observations import Dependence, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    NO_ROOTS,
+    PathKind,
+    PathKinds,
+    PathRoots,
+    name_database,
+)
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
 
 SYSTEM_CURRENT_S: Final = 30.0
@@ -70,8 +78,9 @@ class TaskOutcome(NamedTuple):
     Attributes:
         read_blocks: for prefetching.
         patched: the caller's files into which it has written, other than by replacing or appending.
-        transient: the names that it has made in the caller's folders and removed again, as one does with a lock.
+        transient: the names of data that it has made in the caller's folders and removed again, as with a lock.
         lookups_before_mkdir: for each folder that it has made. More than making it takes means that it tested the name.
+        has_open_data: see `TaskRecord`.
     """
 
     changes: Entries
@@ -80,6 +89,7 @@ class TaskOutcome(NamedTuple):
     patched: list[bytes]
     transient: list[bytes]
     lookups_before_mkdir: dict[bytes, int]
+    has_open_data: bool
 
 
 def find_exempt(folder: bytes) -> bytes:
@@ -114,7 +124,10 @@ class MountedView:
         self.launcher, self.shape = launcher, shape
         self.on_use: Callable[[], None] = lambda: None
         self.on_fault: Callable[[], None] = lambda: None
-        self._source, self._publish = source, publish
+        self._source, self._publish = HeldContents(source), publish
+        self._roots: PathRoots | None = None
+        self._left_open: dict[bytes, ViewFault] = {}
+        """The tool state that has outlasted a task, by its database. From then on, this view has its own version."""
         self._lock = threading.Lock()
         self._importers: set[tuple[int, bytes]] = set()
         self._job: object = None
@@ -247,9 +260,11 @@ class MountedView:
 
     def _start_record(self, folder: bytes) -> TaskRecord:
         self._source.begin_task()
-        return TaskRecord(self._source, folder, self._importers, lambda: self.on_use(), is_live=self._is_live)
+        record = TaskRecord(self._source, folder, self._importers, lambda: self.on_use(), is_live=self._is_live)
+        record.begin(folder, self._roots)
+        return record
 
-    def begin(self, folder: bytes, job: object) -> None:
+    def begin(self, folder: bytes, job: object, roots: PathRoots | None = None) -> None:
         """Prepare for a task that starts in a folder. For another `job`, the system's files are checked again."""
         changed: list[tuple[ViewNode, bytes]] = []
         if isinstance(self._files, TracingFilesystem):
@@ -260,7 +275,8 @@ class MountedView:
                 )
             self._expire(names, set(), folder)
         with self._lock:
-            self._layer.record.observed.folder, self._layer.record.began_ns = folder, time.time_ns()
+            self._roots = roots
+            self._layer.record.begin(folder, roots)
             self._source.begin_task()
             if self._job not in (None, job) or time.monotonic() - self._refreshed_at > SYSTEM_CURRENT_S:
                 changed, self._refreshed_at = self._layer.refresh_system(), time.monotonic()
@@ -288,10 +304,8 @@ class MountedView:
             if left_in_memory:
                 record.fail(describe_memory_use(left_in_memory).fault)
             try:
-                if still_written:
-                    path = display_path(self._layer.locate(still_written[0]))
-                    raise ViewFaultError(ViewFaultKind.SPECIAL, f"did not close {path}, which it opened for writing")
-                changes = {} if record.observed.fault else collect_changes(self._layer, packer)
+                changes = {} if record.observed.fault else self._collect(packer, still_written)
+                record.transient = [path for path in record.transient if record.classify(path) is PathKind.DATA]
             except ViewFaultError as error:
                 record.fail(error.fault)
             except OSError as reason:
@@ -305,6 +319,7 @@ class MountedView:
             replaced, names = set(self._layer.reset(has_processes=has_processes)), self._files.cached_names
             self._files.cached_names = {}
             self._names.clear()
+            self._source.release_others({node.origin for node, _ in self._files.list_open()})
             self._layer.record = self._start_record(record.observed.folder)
             if left_in_memory:  # the next task could use it without a request
                 self.on_use()
@@ -320,23 +335,45 @@ class MountedView:
             patched=list(record.patched),
             transient=record.transient,
             lookups_before_mkdir=record.lookups_before_mkdir,
+            has_open_data=record.has_open_data,
         )
+
+    def _collect(self, packer: ContentPacker, still_written: list[ViewNode]) -> Entries:
+        """A file that is still being written may be inconsistent, so it is never sent."""
+        record = self._layer.record
+        for node in still_written:
+            path = self._layer.locate(node)
+            detail = f"did not close {display_path(path)}, which it opened for writing"
+            kind = record.classify(path)
+            if kind not in (PathKind.TOOL_STATE, PathKind.DEVICE) or node.origin not in (b"", path):
+                raise ViewFaultError(ViewFaultKind.SPECIAL, detail, path)
+            self._left_open[name_database(path)] = ViewFault(ViewFaultKind.SPECIAL, detail, path)
+            if node.content:
+                node.content.make_whole(self._source)
+        changes = collect_changes(self._layer, packer, still_written)
+        for path in changes if self._left_open else ():
+            if fault := self._left_open.get(name_database(record.observed.lengthen(path))):
+                record.observed.omitted[path] = fault
+        return changes
 
     def _await_releases(self) -> list[ViewNode]:
         until = time.monotonic() + RELEASE_S
         while True:
             with self._lock:
                 written = [node for node, is_written in self._files.list_open() if is_written and node.links]
-            if not written or time.monotonic() > until:
+                awaited = [node for node in written if name_database(node.origin) not in self._left_open]
+            if not awaited or time.monotonic() > until:
                 return written
             time.sleep(0.001)
 
     def _depend_on_open_files(self) -> None:
         """Reading a file that is open makes no request. Loaded programs and libraries stay as they are."""
+        kinds = PathKinds(self._layer.record.observed.folder, self._roots or NO_ROOTS, exists=lambda _: False)
         for node, _ in self._files.list_open():
             is_loaded = is_shared_library(node.name) or (node.mode & 0o111 and b"/bin/" in node.origin)
             if not (is_loaded or node.content or node.is_system) and node.status:
                 self._layer.record.depend(node.origin, node.status, Dependence.CONTENT)
+                self._layer.record.has_open_data |= kinds.is_data(node.origin)
 
     @property
     def _can_expire(self) -> bool:

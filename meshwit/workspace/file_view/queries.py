@@ -8,6 +8,9 @@ import msgspec
 
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    PathRoots,
+)
 
 BLOCK_BYTES: Final = 128 * 1024
 """The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
@@ -57,6 +60,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         instruction_sets: of its processor, which its programs may rely on.
         account_files: the contents that these files have on other devices; see `complete_account_files`.
         ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
+        roots: None if the caller is of a release that takes all paths for data.
     """
 
     device: str
@@ -69,6 +73,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
     instruction_sets: frozenset[str] = frozenset()
     account_files: dict[bytes, bytes] = {}
     ports: frozenset[int] | None = None
+    roots: PathRoots | None = None
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):
@@ -119,6 +124,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         patched: see `TaskOutcome`. Native code may have locked those.
         is_live: the changes are those of a running training, which is not validated.
         possible_lock: a name that it has made and removed again, if any.
+        seconds: how long ago the call began; 0 if it may have read older versions than it would have found then.
     """
 
     changes: Entries
@@ -129,6 +135,7 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     patched: list[bytes] = []
     is_live: bool = False
     possible_lock: bytes = b""
+    seconds: float = 0.0
 
 
 class NeedBlobs(msgspec.Struct, frozen=True, tag=7):

@@ -1,4 +1,8 @@
-"""Collects the `TaskObservations` of the running task, and keeps what it has seen the same."""
+"""Collects the `TaskObservations` of the running task, and decides which state of each path it is shown.
+
+A task keeps the state that it first found, as long as that works. If it waits for a path to change, or opens a version
+that is gone, it catches up with all of the caller's files. Validation then decides whether the difference matters.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,10 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.workspace.file_view.caller_files import FileSource, describe_change
-from meshwit.workspace.file_view.queries import FolderNames
+from meshwit.system import known_tools
+from meshwit.system.known_entries import name_tool
+from meshwit.workspace.file_view.caller_files import FileSource
+from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.observations import (
     Dependence,
     FileStatus,
@@ -24,6 +30,12 @@ from meshwit.workspace.observations import (
     ObservedListing,
     TaskObservations,
     ViewFault,
+    ViewFaultKind,
+)
+from meshwit.workspace.path_kinds import (
+    PathKind,
+    PathKinds,
+    PathRoots,
 )
 from meshwit.workspace.paths import is_bytecode, is_code
 
@@ -31,11 +43,8 @@ POLLING_LOOKUPS: Final = 5
 """A task that looks up one name this often may be waiting for it to change."""
 POLL_S_MIN, POLL_S_MAX = 0.2, 5.0
 _CLOCK_LAG_NS: Final = 20 * 10**6
-_SHELL: Final = re.compile(rb"(ba|da|a|z|k|mk)?sh")
-_PYTHON: Final = re.compile(rb"(python|pypy)[\d.]*t?")
 _WITHOUT_SCRIPT: Final = re.compile(rb"[^\0]*\0(-[A-HJ-OQ-Za-z]+\0)*(-[cm\0]|\Z)")
 """The arguments with which Python imports from its working directory."""
-_LISTS_ALL: Final = frozenset({b"du", b"find", b"ls", b"rsync", b"tar", b"tree", b"zip"})
 
 
 class TaskRecord:
@@ -48,6 +57,8 @@ class TaskRecord:
 
     Attributes:
         began_ns: by this device's clock.
+        roots: see `CallerProfile`.
+        has_open_data: it began with data that an earlier task had opened, and reads that without looking it up.
         patched, transient, lookups_before_mkdir: see `TaskOutcome`.
     """
 
@@ -69,6 +80,33 @@ class TaskRecord:
         self._import_names: dict[bytes, bytes] = {}
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
+        self._shown: dict[bytes, FileStatus | None] = {}
+        self._absences: dict[bytes, tuple[int, int]] = {}
+        self._starts: Counter[int] = Counter()
+        self._kinds: PathKinds | None = None
+        self.roots: PathRoots | None = None
+        self.has_open_data = False
+
+    def begin(self, folder: bytes, roots: PathRoots | None) -> None:
+        """Note that the task starts now, in this folder."""
+        self.observed.folder, self.roots, self._kinds, self.began_ns = folder, roots, None, time.time_ns()
+
+    def classify(self, path: bytes) -> PathKind:
+        """Return the kind of a path, as far as a view can tell. Raises as `FileSource.status`."""
+        if self.roots is None or self.is_live:
+            return PathKind.DATA
+        self._kinds = self._kinds or PathKinds(self.observed.folder, self.roots, exists=self._exists)
+        return self._kinds.classify(path)
+
+    def _exists(self, path: bytes) -> bool:
+        try:
+            return self._source.status(path) is not None
+        except OSError:
+            return False
+        except ViewFaultError as error:
+            if error.fault.kind is not ViewFaultKind.PRIVATE:
+                raise
+            return False
 
     def is_recent(self, time_ns: int) -> bool:
         """Whether a file's time is one at which this task was running. The kernel dates files by a coarse clock."""
@@ -78,14 +116,26 @@ class TaskRecord:
         """Note that the task has changed something, even without looking up a name."""
         self._on_use()
 
-    def first_status(self, path: bytes) -> FileStatus | None:
-        """The status of a path, as the task first found it. Raises as `FileSource.status`."""
+    def find_status(self, path: bytes) -> FileStatus | None:
+        """The status of a path, as the task is shown it. Raises as `FileSource.status`."""
         if self.is_live:
             return self._source.status(path, is_fresh=True)
-        if (seen := self.observed.paths.get(path)) is None:
+        if path not in self._shown:
             self._on_use()
-            seen = self.observed.paths[path] = Observation(self._source.status(path))
-        return seen.status
+            self._observe(path, self._source.status(path))
+        return self._shown[path]
+
+    def _observe(self, path: bytes, status: FileStatus | None) -> Observation:
+        self._shown[path] = status
+        seen = self.observed.paths.setdefault(path, Observation(status))
+        if not _is_same(seen.status, status):
+            self.observed.revised.add(path)
+        return seen
+
+    def catch_up(self) -> None:
+        """Show all paths as they are now. With only one, the task could find a finished step without its output."""
+        self._shown.clear()
+        self._source.forget_statuses()
 
     def count_lookup(self, path: bytes) -> None:
         """Note a lookup of the kernel. One precedes the creation of a file, so a second one is a test for it."""
@@ -93,17 +143,21 @@ class TaskRecord:
         if self.is_live or (seen := self.observed.paths.get(path)) is None:
             return
         if seen.status is None:
-            seen.dependence = Dependence.STATUS
-        if count >= POLLING_LOOKUPS and self._is_poll_due(path) and not is_bytecode(path):
+            seen.dependence = max(seen.dependence, Dependence.STATUS)
+        if count >= POLLING_LOOKUPS and path in self._shown and self._is_poll_due(path) and not is_bytecode(path):
             now = self._source.status(path, is_fresh=True)
-            has_changed = (now and now.version) != (seen.status and seen.status.version)
-            if has_changed and (now is None or seen.dependence >= Dependence.STATUS):
-                raise describe_change(path)
+            if not _is_same(now, self._shown[path]) and (now is None or seen.dependence >= Dependence.STATUS):
+                self.catch_up()
 
-    def note_removed_folder(self, path: bytes, thread: int) -> None:
-        """The kernel looks up a name twice if it has cached it, which must not count as a test by `mkdir -p`."""
-        if self._lookups[path] == 1 and _accepts_existing_folders(thread):
-            self._lookups[path] = 0
+    def note_absence(self, path: bytes, thread: int) -> None:
+        """Note that a thread has found a name absent. Only the first one matters; see `note_creation`."""
+        self._absences.setdefault(path, (thread, self._starts[thread]))
+
+    def note_start(self, name: bytes, thread: int) -> None:
+        """Note that a thread becomes another program, as a shell does for its last command."""
+        self._starts[thread] += 1
+        if known_tools.LOCKERS.matches(name):
+            self.observed.possible_locks.add(self.observed.folder)
 
     def _is_poll_due(self, path: bytes) -> bool:
         now = time.monotonic()
@@ -116,10 +170,10 @@ class TaskRecord:
         """Note a use of a path, which may have been looked up before the task began."""
         self._on_use()
         if not self.is_live:
-            seen = self.observed.paths.setdefault(path, Observation(status))
+            seen = self.observed.paths.get(path) or self._observe(path, status)
             seen.dependence = max(seen.dependence, dependence)
-            if dependence is Dependence.CONTENT and status and (seen.status and seen.status.version) != status.version:
-                raise describe_change(path)
+            if dependence is Dependence.CONTENT and status and not _is_same(seen.status, status):
+                self.observed.revised.add(path)
 
     def list_names(self, path: bytes, thread: int | None) -> FolderNames:
         """List a folder for a thread; for None, to remove or move it. Raises as `FileSource.names`."""
@@ -154,11 +208,11 @@ class TaskRecord:
 
     def _classify_listing(self, path: bytes, thread: int) -> ListingUse:
         names = _name_program(thread)
-        if not _LISTS_ALL.isdisjoint(names):
+        if any(map(known_tools.FOLDER_WALKERS.matches, names)):
             return ListingUse.WHOLE
-        if any(map(_SHELL.fullmatch, names)):
+        if any(map(known_tools.SHELLS.matches, names)):
             return ListingUse.PATTERN
-        is_first = any(map(_PYTHON.fullmatch, names)) and (thread, path) not in self._importers
+        is_first = any(map(known_tools.PYTHONS.matches, names)) and (thread, path) not in self._importers
         if is_first and self._has_modules(path, thread):
             self._possible_imports.setdefault(thread, set()).add(path)
             self._importers.add((thread, path))
@@ -176,14 +230,18 @@ class TaskRecord:
         listing = self.observed.listings.get(os.path.dirname(path))
         if listing is not None and listing.use is not ListingUse.IMPORT:
             self.depend(path, None, Dependence.STATUS)
+        if path in self.observed.revised:  # it has waited for the name to become free
+            self.observed.possible_locks.add(path)
         if stat.S_ISDIR(mode):
             self.lookups_before_mkdir[path] = self._lookups[path]
-            if self._lookups[path] <= 1 and _accepts_existing_folders(thread):
+            # Some versions of `mkdir -p` test each folder first. Only a test by another program can have mattered.
+            if self._absences.get(path) in (None, (thread, self._starts[thread])) and _accepts_existing_folders(thread):
                 self.observed.shared_folders.append(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
         """A program can ask an open file for its size. A shell and `tee` do not."""
-        if not any(name == b"tee" or _SHELL.fullmatch(name) for name in _name_program(thread)):
+        rows = known_tools.SHELLS, known_tools.BLIND_APPENDERS
+        if not any(row.matches(name) for name in _name_program(thread) for row in rows):
             self.depend(path, status, Dependence.EMPTINESS)
 
     def fail(self, fault: ViewFault) -> None:
@@ -192,17 +250,22 @@ class TaskRecord:
         self.observed.fault = self.observed.fault or fault
 
 
+def _is_same(one: FileStatus | None, other: FileStatus | None) -> bool:
+    return one is other or (one and one.version) == (other and other.version)
+
+
 def _name_program(thread: int) -> list[bytes]:
     """The name by which it was started, and that of its binary. They differ for scripts and for BusyBox."""
     names = []
     with contextlib.suppress(OSError), open(f"/proc/{thread}/comm", "rb", buffering=0) as file:
         names.append(file.read().strip())
         names.append(os.path.basename(os.readlink(b"/proc/%d/exe" % thread)))
-    return names
+    return list(map(name_tool, names))
 
 
 def _accepts_existing_folders(thread: int) -> bool:
-    return b"mkdir" in _name_program(thread) and bool(re.search(rb"\0(-v*p|--parents)", _read_arguments(thread)))
+    names = filter(known_tools.FOLDER_MAKERS.matches, _name_program(thread))
+    return any(known_tools.FOLDER_MAKERS.matches_call(name, _read_arguments(thread).split(b"\0")) for name in names)
 
 
 def _read_arguments(thread: int) -> bytes:

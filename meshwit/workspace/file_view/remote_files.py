@@ -147,9 +147,17 @@ class RemoteFiles:
         if self._used:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
             self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
-        self._statuses, self._complete, self._misses, self._used = {}, set(), Counter(), set()
+        self._used, self._began, self.stalled_s = set(), 0.0, 0.0
+        self._clear()
+
+    def forget_statuses(self) -> None:
+        """See `FileSource`."""
+        self._expected = list((self._statuses.keys() & self._used_earlier) - self._used) or self._expected
+        self._clear()
+
+    def _clear(self) -> None:
+        self._statuses, self._complete, self._misses = {}, set(), Counter()
         self._names = {path: (names, 0.0) for path, (names, at) in self._names.items() if at}
-        self._began = self.stalled_s = 0.0
 
     def refresh(self, paths: Iterable[bytes]) -> None:
         """See `FileSource`."""

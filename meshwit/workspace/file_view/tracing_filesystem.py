@@ -1,8 +1,7 @@
 """A view that collects the `InputTrace` of each task.
 
 The kernel keeps only pages between tasks. Within a task it caches no attributes, no absent names, and no names of the
-user's files, so each test for a file and each `stat` is a request. Mount points are not cached either: their lookups
-reveal the use of `/proc`, `/sys` and `/dev`.
+user's files, so each test for a file and each `stat` is a request.
 """
 
 from __future__ import annotations
@@ -14,22 +13,22 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system import known_tools
+from meshwit.system.known_entries import name_tool
 from meshwit.system.mounting import waiting_threads
 from meshwit.system.mounting.accounts import ACCOUNT_FILES
-from meshwit.system.mounting.device_paths import DRIVER_FOLDER, KERNEL_FOLDERS, WSL_DRIVERS
 from meshwit.system.mounting.fuse import OPENED_TO_EXECUTE, NodeAttributes, OpenedFile
-from meshwit.system.mounting.python_frames import PythonStack
 from meshwit.workspace.file_view.filesystem import ENTRY_S, ViewFilesystem
+from meshwit.workspace.file_view.module_searches import ModuleSearches, find_script_folder
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
-from meshwit.workspace.file_view.python_requests import is_loading_module, is_module_search, name_sought_module
-from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
-from meshwit.workspace.file_view.time_readers import TimeReaders
+from meshwit.workspace.file_view.queries import FolderNames, join_path
 from meshwit.workspace.file_view.write_layer import refuse
 from meshwit.workspace.input_trace import (
-    TOOL_VARIABLES,
     TRACE_FORMAT,
     FirstWrite,
     InputTrace,
@@ -37,8 +36,11 @@ from meshwit.workspace.input_trace import (
     TracedPath,
     TracedProgram,
 )
-from meshwit.workspace.observations import FileStatus, ViewFaultKind
-from meshwit.workspace.paths import display_path, is_bytecode
+from meshwit.workspace.observations import FileStatus
+from meshwit.workspace.path_kinds import (
+    PathKind,
+)
+from meshwit.workspace.paths import display_path
 
 LOOKUPS_MAX: Final = 32
 """Of one path. After more, the run counts as having tested for it."""
@@ -56,10 +58,10 @@ class TracingFilesystem(ViewFilesystem):
         """Forget the earlier task. With an `obstacle`, no process is inspected."""
         self._trace, self._trace_bytes = InputTrace(TRACE_FORMAT, obstacle=obstacle), 0
         self._programs: dict[TracedProgram, int] = {}
-        self._pythons: dict[int, dict[int, PythonStack]] = {}
-        self._shells: set[int] = set()
+        self._script_folders: dict[int, bytes] = {}
+        self._searches: dict[tuple[int, int], ModuleSearches] = {}
+        self._searching: dict[int, ModuleSearches] = {}
         self._starting: set[int] = set()
-        self._times = TimeReaders()
         self._subjects: dict[ViewNode, TracedPath] = {}
         self._looked_up: dict[int, ViewNode] = {}
         self._layer.system_paths.clear()
@@ -69,6 +71,8 @@ class TracingFilesystem(ViewFilesystem):
         """The trace of the task that has ended."""
         trace = self._trace
         trace.programs = list(self._programs)
+        for searches in self._searches.values():
+            trace.listings.update(replace(one, is_module_search=is_search) for one, is_search in searches.listings)
         self.begin_trace(NOT_TRACED)
         return InputTrace(obstacle=trace.obstacle) if trace.obstacle else trace
 
@@ -94,23 +98,30 @@ class TracingFilesystem(ViewFilesystem):
         if program not in self._programs:
             self._programs[program] = len(self._programs)
             self._grow(_PATH_BYTES + len(program.arguments))
-            if program.is_python:
-                self._pythons[self._programs[program]] = {}
-            elif program.has_shell_name:
-                self._shells.add(self._programs[program])
+            if known_tools.PYTHONS.matches(name_tool(executable)):
+                self._script_folders[self._programs[program]] = self._find_script_folder()
         return self._programs[program]
 
-    def _find_stack(self, program: int) -> PythonStack | None:
-        if self._trace.obstacle or program not in self._pythons:
-            return None
-        return self._pythons[program].setdefault(self.thread, PythonStack(self.thread))
+    def _find_script_folder(self) -> bytes:
+        with contextlib.suppress(OSError):
+            if not waiting_threads.read_variables(self.thread).get(b"PYTHONSAFEPATH"):
+                arguments = waiting_threads.read_arguments(self.thread).split(b"\0")[1:-1]
+                return find_script_folder(arguments, waiting_threads.read_working_folder(self.thread))
+        return b""
+
+    def _follow_searches(self, program: int) -> ModuleSearches | None:
+        if self.thread not in self._searching and (folder := self._script_folders.get(program)):
+            self._searching[self.thread] = self._searches.setdefault((program, self.thread), ModuleSearches(folder))
+        return self._searching.get(self.thread)
 
     def _note_path(self, path: bytes, status: FileStatus | None) -> TracedPath:
         if (traced := self._trace.paths.get(path)) is None:
             traced = self._trace.paths[path] = TracedPath(status)
             self._grow(_PATH_BYTES + len(path))
         elif (status and status.version) != (traced.status and traced.status.version):
-            self._give_up(f"used {display_path(path)}, which changed meanwhile")
+            kind = self._layer.record.classify(path)
+            if kind in (PathKind.DATA, PathKind.SOFTWARE):
+                self._give_up(f"used {display_path(path)}, which changed meanwhile")
         return traced
 
     def _find_subject(self, node: ViewNode) -> TracedPath:
@@ -132,7 +143,8 @@ class TracingFilesystem(ViewFilesystem):
     def lookup(self, folder: int, name: bytes) -> NodeAttributes:
         """See `FuseFilesystem`."""
         parent = self._nodes[folder]
-        self._check_mount(parent)
+        if searches := self._searching.get(self.thread):
+            searches.note_lookup(join_path(self._layer.locate(parent), name))
         self._looked_up.pop(self.thread, None)
         try:
             if (found := super().lookup(folder, name)) is None:
@@ -141,16 +153,12 @@ class TracingFilesystem(ViewFilesystem):
             self._note_lookup(parent, name, None if reason.errno == errno.ENOENT else FileStatus(0))
             raise
         node = self._looked_up[self.thread] = self._nodes[found.node]
-        if node.origin in self._layer.rules.mount_points:
-            self._note_device_path(node)
+        if node.is_mounted and node.origin in ACCOUNT_FILES:  # it is a completed copy of the caller's
+            traced = self._note_path(node.origin, self._layer.source.status(node.origin))
+            traced.is_read = traced.is_needed = True
         elif not self._layer.is_stand_in(node):
             self._note_lookup(parent, name, node.status)
         return found
-
-    def _check_mount(self, folder: ViewNode) -> None:
-        """Some kernels detach a mount if a process is killed while it looks up the mount point."""
-        if folder.origin in KERNEL_FOLDERS and self._trace.obstacle != NOT_TRACED:
-            raise ViewFaultError(ViewFaultKind.SERVING, f"lost {display_path(folder.origin)} in its view")
 
     def _note_lookup(self, folder: ViewNode, name: bytes, status: FileStatus | None) -> None:
         path = join_path(self._layer.locate(folder), name)
@@ -159,39 +167,17 @@ class TracingFilesystem(ViewFilesystem):
         if not folder.origin and path in self._trace.paths:  # the task has made the folder
             status = self._trace.paths[path].status
         traced = self._note_path(path, status)
-        if not (status and stat.S_ISDIR(status.mode)):
-            self._note_bytecode(path)
         if folder.is_system or len(traced.lookups) >= LOOKUPS_MAX:
             traced.is_needed |= not (status and stat.S_ISDIR(status.mode))
         elif traced.write is FirstWrite.NONE:
             traced.lookups.append(self._identify_program())
 
-    def _note_device_path(self, node: ViewNode) -> None:
-        if self._trace.obstacle or node.origin.startswith((DRIVER_FOLDER, WSL_DRIVERS)):
-            return
-        path = node.origin
-        if path in ACCOUNT_FILES:  # it is a completed copy of the caller's
-            traced = self._note_path(path, self._layer.source.status(path))
-            traced.is_read = traced.is_needed = True
-            return
-        try:
-            path = waiting_threads.read_path_argument(self.thread) if path in KERNEL_FOLDERS else path
-        except OSError:
-            self._give_up(f"used a path in {display_path(path)} that cannot be identified")
-        if node.origin in KERNEL_FOLDERS and not path.startswith(KERNEL_FOLDERS):
-            self._give_up(f"reached {display_path(node.origin)} through {display_path(path)}")
-        path = (path + b"/").replace(b"/proc/%d/" % self.thread, b"/proc/self/")[:-1]
-        if (program := self._identify_program()) in self._shells:
-            self._times.note_shell_test(self.thread, TracedPath())
-        if (use := (program, path)) not in self._trace.device_paths:
-            self._trace.device_paths.add(use)
-            self._grow(len(path))
-
     def _enter(self, folder: ViewNode, name: bytes, node: ViewNode) -> NodeAttributes:
         node.lookups += 1
         self._nodes[node.number] = node
         if node.is_mounted:
-            self.entry_s = 0
+            is_of_device = node.origin in self._layer.rules.mount_points and node.origin not in ACCOUNT_FILES
+            self.entry_s = None if is_of_device else 0
         else:
             self.entry_s = ENTRY_S if node.is_folder or stat.S_ISLNK(node.mode) else 0
             self.cached_names[folder, name] = node
@@ -233,7 +219,8 @@ class TracingFilesystem(ViewFilesystem):
         traced = self._find_subject(node)
         if node.is_folder:
             traced.is_needed = True
-            self._trace.has_moved_folders |= bool(node.origin or node.children)
+            if node.origin and self._layer.record.classify(node.origin) is not PathKind.TOOL_STATE:
+                self._trace.has_moved_folders = True
 
     # --- attributes ------------------------------------------------------------------------------------------------
 
@@ -243,28 +230,12 @@ class TracingFilesystem(ViewFilesystem):
     def examine(self, node: int) -> NodeAttributes:
         """See `FuseFilesystem`. A `stat` by name directly follows its lookup."""
         found, program = self._nodes[node], self._identify_program()
-        traced, stack = self._find_subject(found), self._find_stack(program)
+        traced = self._find_subject(found)
         is_named = self._looked_up.pop(self.thread, None) is found or not stat.S_ISREG(found.mode)
-        if stack and found.is_folder and (module := name_sought_module(stack)):
-            self._trace.sought_modules.add(module)
-        elif not self._trace.obstacle:
-            traced.examiners[program] = is_named or traced.examiners.get(program, False)
-            self._note_times(traced, program, stack)
-            if found.is_folder:
-                self._note_bytecode(found.name)
+        traced.examiners[program] = is_named or traced.examiners.get(program, False)
+        if searches := self._follow_searches(program):
+            searches.note_examined(found.origin, is_folder=found.is_folder)
         return super().examine(node)
-
-    def _note_times(self, traced: TracedPath, program: int, stack: PythonStack | None) -> None:
-        if program in self._shells:
-            self._times.note_shell_test(self.thread, traced)
-            traced.time_readers.add(program)
-        elif program not in traced.time_readers and self._times.may_read(self.thread, program, stack):
-            traced.time_readers.add(program)
-
-    def _note_bytecode(self, path: bytes) -> None:
-        if is_bytecode(path) and not self._trace.uses_bytecode:
-            stack = self._find_stack(self._identify_program())
-            self._trace.uses_bytecode = not (stack and is_loading_module(stack))
 
     def change(self, node: int, mode: int | None, size: int | None, modified_ns: int | None) -> NodeAttributes:
         """See `FuseFilesystem`."""
@@ -280,6 +251,8 @@ class TracingFilesystem(ViewFilesystem):
             return
         if traced.write in (FirstWrite.OPENED, FirstWrite.APPENDED):
             traced.write = FirstWrite.TRUNCATED
+            if traced.examiners.get(traced.writer) is False and not traced.is_read:
+                del traced.examiners[traced.writer]  # a runtime checks the type of an open file before it truncates it
         self._subjects[node] = TracedPath()
 
     # --- files and folders -----------------------------------------------------------------------------------------
@@ -287,6 +260,8 @@ class TracingFilesystem(ViewFilesystem):
     def _add_handle(self, node: ViewNode, flags: int) -> OpenedFile:
         traced, access = self._find_subject(node), flags & os.O_ACCMODE
         self._looked_up.pop(self.thread, None)
+        if searches := self._searching.get(self.thread):
+            searches.note_opened_file(node.origin)
         if access != os.O_RDONLY and traced.write is FirstWrite.NONE:
             self._note_write(traced, FirstWrite.APPENDED if flags & os.O_APPEND else FirstWrite.OPENED)
             if traced.status and not self._trace.obstacle:
@@ -298,7 +273,7 @@ class TracingFilesystem(ViewFilesystem):
         reads = access != os.O_WRONLY and not flags & os.O_TRUNC
         traced.is_read |= reads
         if flags & OPENED_TO_EXECUTE:
-            self._note_start(node)
+            self._note_start()
         elif reads:
             traced.readers.add(program := self._identify_program())
             if self.thread in self._starting:
@@ -308,11 +283,9 @@ class TracingFilesystem(ViewFilesystem):
                 self._trace.script_runners.add(program)
         return super()._add_handle(node, flags)
 
-    def _note_start(self, node: ViewNode) -> None:
+    def _note_start(self) -> None:
+        self._searching.pop(self.thread, None)
         if not self._trace.obstacle:
-            if not self._trace.started_files:
-                self._trace.launcher = self._identify_program()
-            self._trace.started_files.add(self._layer.locate(node))
             self._starting.add(self.thread)
             try:
                 self._trace.umasks.add(waiting_threads.read_umask(self.thread))
@@ -327,9 +300,14 @@ class TracingFilesystem(ViewFilesystem):
             self._give_up(_UNINSPECTED)
             return
         self._trace.tool_variables.update(
-            name for name in variables if TOOL_VARIABLES.match(name + b"=" + variables[name])
+            name for name in variables if name.startswith(b"BASH_FUNC_") or known_tools.SHELL_SETTINGS.matches(name)
         )
-        self._times.note_shell_start(self.thread, variables.get(b"PWD", b""))
+
+    def open_folder(self, node: int) -> int:
+        """See `FuseFilesystem`."""
+        if searches := self._searching.get(self.thread):
+            searches.note_opened_folder(self._nodes[node].origin)
+        return super().open_folder(node)
 
     def list_folder(self, handle: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""
@@ -338,16 +316,12 @@ class TracingFilesystem(ViewFilesystem):
 
     def _note_listing(self, folder: ViewNode, found: FolderNames) -> None:
         self._find_subject(folder).is_needed = True
-        program = self._identify_program()
-        stack = self._find_stack(program)
-        listing = TracedListing(
-            path=folder.origin,
-            program=program,
-            names=found.names,
-            types=found.types,
-            changed_ns=found.changed_ns,
-            is_module_search=bool(stack and is_module_search(stack)),
-        )
-        if listing not in self._trace.listings:
+        listing = TracedListing(folder.origin, self._identify_program(), found.names, found.types, found.changed_ns)
+        searches = self._searching.get(self.thread)
+        # With `-c`, the folder that Python searches follows its working directory.
+        if searches and searches.folder == folder.origin == self._find_script_folder():
+            searches.note_listing(listing)
+            self._grow(len(found.names))
+        elif listing not in self._trace.listings:
             self._trace.listings.add(listing)
             self._grow(len(found.names))

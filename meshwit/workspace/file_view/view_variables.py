@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
-from typing import Final
 
-from meshwit.lazy import lazy_pattern
-
-_OF_SESSION: Final = lazy_pattern(
-    r"DISPLAY|WAYLAND_DISPLAY|WINDOWID|XAUTHORITY|HOSTNAME|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|TMUX\w*|STY|"
-    r"SESSION_MANAGER|XDG_SESSION\w+|(DBUS|SSH|GPG|MESHWIT|SLURM|PBS)_\w+|(CUDA|HIP|ROCR)_VISIBLE_DEVICES"
-)
-"""They describe a device, or name something that runs there."""
+from meshwit.system.known_tools import DEVICE_VARIABLES
 
 
 def select_shared(variables: Mapping[str, str]) -> dict[str, str]:
     """Those of the caller's variables that its owner's other devices get."""
-    return {name: value for name, value in variables.items() if not _OF_SESSION.fullmatch(name)}
+    return {name: value for name, value in variables.items() if not DEVICE_VARIABLES.matches(os.fsencode(name))}
 
 
 def select_own(variables: Mapping[str, str]) -> dict[str, str]:
     """Those of a device's own variables that its tasks keep."""
-    return {name: value for name, value in variables.items() if _OF_SESSION.fullmatch(name)}
+    return {name: value for name, value in variables.items() if DEVICE_VARIABLES.matches(os.fsencode(name))}

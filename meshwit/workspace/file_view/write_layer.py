@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system import known_tools
 from meshwit.system.mounting.device_paths import SYSTEM_FOLDERS
 from meshwit.system.mounting.fuse import ROOT_NODE
-from meshwit.workspace.file_view.caller_files import FileSource, describe_change
+from meshwit.workspace.file_view.caller_files import describe_change
+from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
@@ -71,7 +73,7 @@ class WriteLayer:
 
     def __init__(
         self,
-        source: FileSource,
+        source: HeldContents,
         record: TaskRecord,
         rules: LayerRules,
         contents: Path,
@@ -113,13 +115,13 @@ class WriteLayer:
             status: FileStatus | None = _STAND_IN if self.rules.mount_points[path] else FileStatus(stat.S_IFREG)
         elif path in self._above_mounts:
             status = self._find_parent_of_mount(path)
-        elif path in self.rules.hidden:
+        elif path in self.rules.hidden or _is_process_record(path):
             return None
         elif is_system:
             status = self.system_paths[path][1] if path in self.system_paths else self.source.status(path)
             self.system_paths[path] = folder, status
         else:
-            status = self.record.first_status(path)
+            status = self.record.find_status(path)
         if status is None:
             return None
         node = self._unchanged.get(path)
@@ -147,10 +149,6 @@ class WriteLayer:
         """Whether a node exists only for a mount, and shows nothing of the caller's."""
         return node.status is _STAND_IN or node.origin in self.rules.mount_points
 
-    def was_folder(self, path: bytes) -> bool:
-        """Whether the kernel may still know a folder of an earlier task at this path."""
-        return (node := self._unchanged.get(path)) is not None and node.is_folder
-
     def list_names(self, folder: ViewNode, thread: int | None) -> dict[bytes, int]:
         """The names of a folder with the types of their modes; see `TaskRecord.list_names`."""
         names: dict[bytes, int] = {}
@@ -159,7 +157,8 @@ class WriteLayer:
             found = self.source.names(path) if folder.is_system else self.record.list_names(path, thread)
             self.on_listing(folder, found)
             names = dict(zip(found.split(), [kind << 12 for kind in found.types], strict=True))
-            for name in self._hidden_names.get(path, ()):
+            records = [name for name in names if _is_process_record(join_path(path, name))] if path == b"/tmp" else []
+            for name in (*self._hidden_names.get(path, ()), *records):
                 names.pop(name, None)
             names |= {node.name: node.mode for node in self.held.values() if node.parent is folder}
         if folder.status is _STAND_IN:
@@ -306,7 +305,7 @@ class WriteLayer:
         if self._unchanged.get(node.origin) is node:
             del self._unchanged[node.origin]
         if self.held.pop(node.origin, None) is node and node.content:  # the caller has what was sent, under this name
-            self.record.first_status(node.origin)
+            self.record.find_status(node.origin)
             node.content.make_whole(self.source)
             node.origin, node.status, node.content.is_pending = b"", None, True
         else:
@@ -378,6 +377,10 @@ class WriteLayer:
                 del self.system_paths[path]
                 changed.append((folder, os.path.basename(path)))
         return changed
+
+
+def _is_process_record(path: bytes) -> bool:
+    return known_tools.PROCESS_RECORDS.matches(path)
 
 
 def _check_ordinary(node: ViewNode) -> None:

@@ -55,10 +55,13 @@ from meshwit.workspace.file_view.queries import (
 from meshwit.workspace.file_view.sent_software import StandInFiles
 from meshwit.workspace.file_view.view_variables import select_shared
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import (
+    find_roots,
+)
 
 
-def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str]) -> CallerProfile:
-    """The profile of a caller on this device."""
+def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str], python: str = "") -> CallerProfile:
+    """The profile of a caller on this device; see `find_roots` for `python`."""
     secret = variables.get(HOME_VARIABLE, "").partition(":")[0]
     return CallerProfile(
         device=me,
@@ -71,6 +74,7 @@ def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str]) -> 
         instruction_sets=list_instruction_sets(),
         account_files=complete_account_files(),
         ports=frozenset(list_listeners()),
+        roots=find_roots(variables, python),
     )
 
 
@@ -81,7 +85,10 @@ def _describe_service(port: int) -> ViewFaultError:
 class _ServedJob:
     """Blocking. Raises OSError and ValueError."""
 
-    def __init__(self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path]) -> None:
+    def __init__(
+        self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path], python: str
+    ) -> None:
+        self._python, self.roots = python, find_roots(variables, python)
         self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
         self.stand_in = find_stand_in(Path(os.fsdecode(self.folder)))
         private = [*own, *find_homes(), undo_folder()]
@@ -92,7 +99,7 @@ class _ServedJob:
 
     @cached_property
     def _caller(self) -> CallerProfile:
-        caller = describe_caller(self._me, self.folder, self._variables)
+        caller = describe_caller(self._me, self.folder, self._variables, self._python)
         if self.stand_in is None:
             return caller
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
@@ -165,7 +172,9 @@ class ServedViews:
                 return None
             if not is_wanted(os.environ):
                 return None
-            self._jobs.setdefault(job, await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own))
+            python = job.calling.view.python if job.calling and job.calling.view else ""
+            served = await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own, python)
+            self._jobs.setdefault(job, served)
         return self._jobs[job]
 
     async def _commit(
@@ -181,7 +190,9 @@ class ServedViews:
                 raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
             if query.has_raised and not stream.conclude(peer, item):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
-        served.commits = served.commits or CallCommits(served.folder, self._store, job.id, job.calling.name)
+        served.commits = served.commits or CallCommits(
+            served.folder, served.roots, self._store, job.id, job.calling.name
+        )
         device = worker.name if (worker := self._leader.workers.get(peer)) else ""
         await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=stream.has_home)
         return ViewAnswer()

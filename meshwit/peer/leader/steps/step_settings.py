@@ -150,6 +150,7 @@ def _resources(activities: Sequence[Activity], asked: Resources, cores_min: int 
         gpu_memory_bytes,
         tuple(sorted(named.items())),
         asked.tasks_per_slot,
+        asked.threads,
     )
 
 

@@ -10,7 +10,7 @@ import re
 import stat
 from collections import Counter
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -20,10 +20,10 @@ from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError, ResultPart
+from meshwit.programs.borrowed_runs import select_judged
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.entries import Content, EntryKind, PathEntry, StoredContent, content_size
-from meshwit.workspace.paths import is_bytecode
 
 if TYPE_CHECKING:
     import numpy as np
@@ -38,6 +38,21 @@ _WHOLE: Final = ResultPart("the value", "value")
 _STDOUT: Final = ResultPart("stdout", "stdout")
 _OF_THE_RUN: Final = ("seconds", "device", "stderr")
 """Entries in the row of a program that differ from run to run."""
+_KIND_NAMES: Final = {
+    EntryKind.FILE: "a whole file",
+    EntryKind.FOLDER: "a folder",
+    EntryKind.LINK: "a link",
+    EntryKind.ABSENT: "a deletion",
+    EntryKind.OMITTED: "nothing",
+    EntryKind.APPENDED: "an addition",
+}
+
+
+class _Change(NamedTuple):
+    kind: EntryKind
+    execution_bit: int
+    content: object
+    moved_from: bytes
 
 
 class ValueComparison:
@@ -116,7 +131,7 @@ class RunComparison(ValueComparison):
             return None
         reply, _, row = _read_run(value)
         kinds = Counter(
-            (entry.kind, entry.mode, bool(entry.modified_ns), entry.content is None, _path_shape(path))
+            (_unify_kind(entry.kind), entry.mode, bool(entry.modified_ns), entry.content is None, _path_shape(path))
             for path, entry in reply.changes.items()
         )
         changes = frozenset((kind, count.bit_length()) for kind, count in kinds.items())
@@ -126,7 +141,7 @@ class RunComparison(ValueComparison):
         """Standard output, each changed path, and the parts of a script's value."""
         reply, contents, row = _read_run(value)
         changes = {
-            _path_part(path): (entry.kind, entry.mode & stat.S_IXUSR, contents[path], _moved_from(path, entry))
+            _path_part(path): _Change(entry.kind, entry.mode & stat.S_IXUSR, contents[path], _moved_from(path, entry))
             for path, entry in reply.changes.items()
         }
         return {_STDOUT: contents[None], **changes, **super().parts(row)}
@@ -138,6 +153,22 @@ class RunComparison(ValueComparison):
             for path, entry in _read_run(value)[0].changes.items()
             if entry.kind in (EntryKind.FILE, EntryKind.APPENDED) and entry.content and content_size(entry.content)
         }
+
+    def _first_difference(self, own: Any, other: Any) -> str:
+        if not (isinstance(own, _Change) and isinstance(other, _Change)):
+            return super()._first_difference(own, other)
+        if other.kind not in (own.kind, _unify_kind(own.kind)):
+            return f"{_KIND_NAMES[other.kind]} instead of {_KIND_NAMES[own.kind]}"
+        if own.execution_bit != other.execution_bit:
+            return "the permission to execute differs"
+        if own.moved_from != other.moved_from:
+            return "the file that was moved there differs"
+        return super()._first_difference(own.content, other.content)
+
+
+def _unify_kind(kind: EntryKind) -> EntryKind:
+    """In a lender's copy, appending to a file that does not exist yet looks like writing it; see `BorrowedRuns`."""
+    return EntryKind.FILE if kind is EntryKind.APPENDED else kind
 
 
 def run_failure(value: Any) -> str:
@@ -152,12 +183,14 @@ def run_failure(value: Any) -> str:
     return reply.failure and f"{reply.failure}: {last.decode(errors='replace')}".removesuffix(": ")
 
 
-def with_device(value: Any, name: str) -> Any:
-    """The valid result of a program's run, with this name for its device."""
+def mark_borrowed(value: Any, name: str) -> Any:
+    """Return the valid result of a program's run as that of the lender with this name."""
     if len(value) == 2:
-        return msgspec.msgpack.encode(msgspec.structs.replace(unpack(value, RunReply), device=name)), value[1]
-    mark, row, reply = value
-    return mark, row | {"device": name} if isinstance(row, dict) and "device" in row else row, reply
+        reply = msgspec.structs.replace(unpack(value, RunReply), device=name, is_borrowed=True)
+        return msgspec.msgpack.encode(reply), value[1]
+    mark, row, (packed,) = value
+    row = row | {"device": name} if isinstance(row, dict) and "device" in row else row
+    return mark, row, [mark_borrowed(tuple(packed[:2]), name)]
 
 
 def _moved_from(path: bytes, entry: PathEntry) -> bytes:
@@ -185,8 +218,7 @@ def _read_run(value: Any) -> tuple[RunReply, dict[bytes | None, object], object]
         return blobs[content.hash] if isinstance(content, StoredContent) else content
 
     bound(reply.stderr)
-    changes = {path: entry for path, entry in reply.changes.items() if not is_bytecode(path)}
-    reply = msgspec.structs.replace(reply, changes=changes)  # only the caller's own device may return those
+    reply = msgspec.structs.replace(reply, changes=select_judged(reply.changes))
     contents = {None: bound(reply.stdout)} | {path: bound(entry.content) for path, entry in reply.changes.items()}
     if isinstance(row, dict):
         row = {name: type(each).__name__ if name in _OF_THE_RUN else each for name, each in row.items()}

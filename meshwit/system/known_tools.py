@@ -1,0 +1,163 @@
+"""The table of what meshwit knows about particular tools, paths and variables. It is only data.
+
+Code decides by where a file is and by what was done to it, and asks this table for everything else. To support another
+tool, add an entry here and run `python docs/generate_known_tools.py`, which prints the table in the manual.
+`known_entries` explains the notation.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshwit.system.known_entries import KnownNames, KnownPaths, KnownTools
+
+# --- paths -----------------------------------------------------------------------------------------------------------
+
+SYSTEM_SOFTWARE: Final = KnownPaths(
+    "Software: the system's folders.",
+    "/usr, /etc, /bin, /sbin, /lib, /lib32, /lib64, /libx32, /nix/store",
+)
+ACTIVE_ENVIRONMENTS: Final = KnownPaths(
+    "Software: the active environments, besides that of the `python` on your `PATH`.",
+    "$VIRTUAL_ENV, $CONDA_PREFIX",
+)
+TOOL_STATE: Final = KnownPaths(
+    "Tool state at fixed places.",
+    """~/.cache, $XDG_CACHE_HOME, ~/Library/Caches, ~/.ccache, $CCACHE_DIR, ~/.cargo/.global-cache,
+    ~/.cargo/.package-cache, ~/.cargo/.package-cache-mutate, ~/.config/go/telemetry, ~/.config/matplotlib,
+    ~/.matplotlib, ~/.cupy/kernel_cache, ~/.fontconfig, $HF_HOME, ~/.java/fonts, ~/.npm, $NUMBA_CACHE_DIR, ~/.nv,
+    $PYTHONPYCACHEPREFIX, $TORCH_HOME, ~/.triton, $UV_CACHE_DIR, ~/.wget-hsts""",
+)
+TOOL_STATE_NAMES: Final = KnownPaths(
+    "Tool state in any folder.",
+    """__pycache__, .hypothesis, .mypy_cache, .pytest_cache, .ruff_cache, .eslintcache, node_modules/.cache,
+    node-compile-cache, v8-compile-cache-*, pytest-of-*, torchinductor_*""",
+)
+DATABASE_JOURNALS: Final = KnownNames(
+    "In tool state, a file with one of these endings counts as one with its database.",
+    "-journal, -wal, -shm, .wal",
+)
+KERNEL_INTERFACES: Final = KnownPaths("The device's own: the kernel.", "/proc, /sys, /dev")
+PROCESS_RECORDS: Final = KnownPaths(
+    "The device's own: records of running processes. A task starts without them, and its own are not sent.",
+    "/tmp/hsperfdata_*",
+)
+LOCAL_SERVICES: Final = KnownPaths(
+    "The device's own: services that libraries try unasked, and do without. They are absent on other devices.",
+    """/run/avahi-daemon, /run/dbus, /run/nscd, /run/nslcd, /run/systemd, /run/samba, /var/lib/sss, /tmp/.ICE-unix,
+    /tmp/.X11-unix, /run/user/$UID/at-spi, /run/user/$UID/bus, /run/user/$UID/dconf, /run/user/$UID/doc,
+    /run/user/$UID/gvfsd, /run/user/$UID/pipewire-0, /run/user/$UID/pulse, /run/user/$UID/systemd,
+    /run/user/$UID/wayland-0""",
+)
+NETWORK_SETTINGS: Final = KnownPaths(
+    "The device's own: its name and network.",
+    "/etc/resolv.conf, /etc/hosts, /etc/hostname, /etc/machine-id",
+)
+HARDWARE_SERVICES: Final = KnownPaths(
+    "The device's own: the sockets and pipes of drivers.",
+    "/run/udev, /run/nvidia-fabricmanager, /run/nvidia-persistenced, /tmp/nvidia-mps",
+)
+DRIVER_FILES: Final = KnownPaths(
+    "The device's own: the files of drivers.",
+    """/usr/lib/wsl, /run/nvidia*, /etc/OpenCL/vendors, /etc/vulkan/icd.d/nvidia*, /usr/share/vulkan/icd.d/nvidia*,
+    /usr/share/glvnd/egl_vendor.d/*nvidia*, /usr/share/nvidia""",
+)
+DRIVER_LIBRARIES: Final = KnownPaths(
+    "The device's own: libraries that must have the version of the kernel's driver, unlike the CUDA toolkit.",
+    """libcuda.so*, libcudadebugger.so*, libnvcuvid.so*, libnvoptix.so*, libnvidia-*.so*, lib*_nvidia.so*,
+    libdxcore.so*""",
+)
+
+# --- variables -------------------------------------------------------------------------------------------------------
+
+DEVICE_VARIABLES: Final = KnownNames(
+    "Variables that describe a device, or name something that runs there. Other devices keep their own.",
+    """DISPLAY, WAYLAND_DISPLAY, WINDOWID, XAUTHORITY, HOSTNAME, INVOCATION_ID, JOURNAL_STREAM, NOTIFY_SOCKET, TMUX*,
+    STY, SESSION_MANAGER, XDG_SESSION*, DBUS_*, SSH_*, GPG_*, MESHWIT_*, SLURM_*, PBS_*, CUDA_VISIBLE_DEVICES,
+    HIP_VISIBLE_DEVICES, ROCR_VISIBLE_DEVICES""",
+)
+SESSION_VARIABLES: Final = KnownNames(
+    "Session variables, which differ between two terminals. The cache compares them only if they are named.",
+    """OLDPWD, HOSTNAME, DISPLAY, WAYLAND_DISPLAY, WINDOW, WINDOWID, XAUTHORITY, INVOCATION_ID, JOURNAL_STREAM,
+    SYSTEMD_EXEC_PID, MANAGERPID, MEMORY_PRESSURE_*, SESSION_MANAGER, DESKTOP_STARTUP_ID, GIO_LAUNCHED_*, MOTD_SHOWN,
+    TERM, TERMCAP, TERM_PROGRAM*, TERM_SESSION_ID, COLORTERM, COLORFGBG, VTE_VERSION, TMUX, TMUX_PANE, STY, GPG_TTY,
+    GPG_AGENT_INFO, SSH_AGENT_PID, SSH_AUTH_SOCK, SSH_CLIENT, SSH_CONNECTION, SSH_TTY, GIT_ASKPASS, SHELL_SESSION_ID,
+    WSL_INTEROP, WT_SESSION, XDG_VTNR, XDG_SEAT, XDG_ACTIVATION_TOKEN, XDG_SESSION_*, DBUS_*, DIRENV_*, ALACRITTY_*,
+    ATUIN_*, GHOSTTY_*, GNOME_TERMINAL_*, KITTY_*, KONSOLE_*, *P9K_*, STARSHIP_*, TERMINATOR_*, TILIX_ID, VSCODE_*,
+    WEZTERM_*, ZELLIJ*, MESHWIT_*""",
+)
+SHELL_SETTINGS: Final = KnownNames(
+    "Variables with which a shell does more than its command shows.",
+    "BASH_ENV, BASHOPTS, SHELLOPTS, GLOBSORT, BASH_FUNC_command_not_found_handle%%",
+)
+
+# --- tools -----------------------------------------------------------------------------------------------------------
+
+INSTALLED_TOOLS: Final = KnownNames(
+    "The cache takes a program for one of the tools below only if its path matches one of these.",
+    "/usr/*, /bin/*, /nix/store/*, *conda*/*, */envs/*",
+)
+MULTI_CALL_BINARIES: Final = KnownNames(
+    "Binaries that act as the tool by whose name they were started.",
+    "busybox, coreutils, toybox",
+)
+SHELLS: Final = KnownTools(
+    "Shells. They list folders to expand patterns.",
+    "sh, ash, bash, dash, ksh, ksh93, mksh, zsh",
+)
+PLAIN_SHELLS: Final = KnownTools(
+    "Shells that are standard tools while their command has only literal words, operators and `*`.",
+    "bash, dash",
+)
+TIME_COMPARISONS: Final = KnownNames(
+    "Words with which a command or a shell script compares the times or the identity of files.",
+    "-nt, -ot, -ef, -N",
+)
+PYTHONS: Final = KnownTools(
+    "Python lists the folder of its script to find modules. Only the modules in that listing count.",
+    "python, python[23]*, pypy, pypy3*",
+)
+STANDARD_TOOLS: Final = KnownTools(
+    "Standard tools, which ignore the times of files.",
+    """awk, gawk, mawk, b2sum, base32, base64, basename, bc, cat, chmod, cksum, cmp, comm, csplit, cut, dd, dirname,
+    echo, env, expand, expr, factor, false, fmt, fold, grep, egrep, fgrep, head, hexdump, iconv, id, join, jq, ln,
+    md5sum, mkdir, mktemp, nice, nl, nproc, numfmt, od, paste, printenv, printf, pwd, readlink, realpath, rev, rm,
+    rmdir, sed, seq, sha[1-5]*sum, shuf, sleep, sort, split, tac, tail, tee, timeout, tr, true, truncate, uname,
+    unexpand, uniq, wc, xargs, xxd, yes, cp (-f -n -r -R -L -P -T -t -v), mv (-f -n -T -t -v),
+    ls (-1 -a -A -d -F -p -r -R), diff (-q -r -s -w -b -i), date (-u), touch (-c),
+    find (-name -iname -path -ipath -regex -iregex -type -maxdepth -mindepth -print -print0 -prune -not -o -a -L -size
+    -empty -exec), test (-d -e -f -h -L -n -r -s -w -x -z), gzip -c -n (-[1-9] -f -q), gzip -c -d (-f -n -q),
+    bzip2 -c (-[1-9] -d -f -k -q -z), xz -c (-[0-9] -d -e -f -k -q -T -z), zstd -c (-[0-9] -d -f -k -q -T -z),
+    ffmpeg !-ts_from_file, ffprobe !-ts_from_file, gcc, g++, cc, c++, gfortran, collect2, as, ld, ld.bfd, ld.gold""",
+)
+TIME_TOOLS: Final = KnownTools(
+    "Tools that work by times, unless they are called as standard tools. Times count for them in both modes.",
+    """make, gmake, ninja, rsync, ls, dir, vdir, stat, find, date, touch, test, cp, mv, du, tree, tar, bsdtar, cpio,
+    zip, 7z, 7z?, ffmpeg, ffprobe""",
+)
+FOLDER_WALKERS: Final = KnownTools(
+    "Tools that use every name of a folder that they list.",
+    "du, find, ls, rsync, tar, tree, zip",
+)
+COMPILERS: Final = KnownTools(
+    "The parts of a compiler. They test for the file after `-o`, but replace it anyway.",
+    "gcc, g++, cc, c++, cpp, cc1, cc1plus, gfortran, f951, collect2, lto1, lto-wrapper, as, ld, ld.bfd, ld.gold",
+)
+OVERWRITERS: Final = KnownTools("Tools that test for their output, but overwrite it anyway.", "sort, cp (-f -T)")
+RENAMERS: Final = KnownTools("Tools that test for their output, but replace it anyway.", "mv (-f -T)")
+REMOVERS: Final = KnownTools("Tools that do not mind if the file to delete is absent.", "rm -f (-r)")
+FOLDER_MAKERS: Final = KnownTools(
+    "Tools that do not mind if the folder to create exists.",
+    "mkdir -p (-v), mkdir --parents (-v)",
+)
+BLIND_APPENDERS: Final = KnownTools("Tools that, like shells, never check whether they append to an empty file.", "tee")
+LOCKERS: Final = KnownTools("Tools that take a lock on a file which they only read.", "flock")
+OWNER_CHANGERS: Final = KnownTools(
+    "Tools that run in place, since a view has only one user and group.",
+    "chgrp, chown, setfacl",
+)
+DEVICE_REPORTERS: Final = KnownTools(
+    "Tools that describe their device. A command that names one is not cached.",
+    "df, free, hostname, lscpu, nvidia-smi, ps, uptime",
+)
+UNSEEN_EXAMINERS: Final = KnownTools("Tools whose requests bypass a view. Their runs are not cached.", "stat --c* (*)")

@@ -1,0 +1,153 @@
+"""Explains the repeats and cache misses of a job: their causes, the files behind them, and what to type. Core."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from meshwit.model.display_text import count_text, list_some, one_line
+from meshwit.workspace.attempt_log import LoggedAttempt
+from meshwit.workspace.commits.validation import DiscardReason
+
+COSTLY_SHARE: Final = 0.1
+"""If repeats have taken more of a job's work, its summary says how to avoid them."""
+CAUSES_SHOWN_MAX: Final = 3
+ITEMS_SHOWN_MAX: Final = 10
+_PATH: Final = "\0"
+_AT_HOME: Final = "--requires home starts the runs on this device"
+_IN_PLACE: Final = "`meshwit each --in-place` runs them in the folder itself"
+_REMEDIES: Final = {
+    DiscardReason.UNSENT: "--with {path} sends it from the start",
+    DiscardReason.CONFLICT: (
+        "give each run its own {path}, or use -j1; "
+        "if it is only a tool's cache or log, --local {path} leaves it to each device"
+    ),
+    DiscardReason.PRIVATE: "--local {path} lets each device use its own",
+    DiscardReason.LOCKED: "end the program that has locked {path}, or leave it to each device with --local {path}",
+    DiscardReason.SPECIAL: _IN_PLACE,
+    DiscardReason.OUTSIDE: _IN_PLACE,
+    DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",
+    DiscardReason.SERVING: "`meshwit doctor` checks the connections and disks",
+}
+
+
+class _Waste(enum.Enum):
+    """The values follow the names of one item and of several."""
+
+    REPEAT = "was repeated, because it", "were repeated, because each"
+    MISS = "missed the cache:", "missed the cache:"
+    UNCACHED = "was not cached, because it", "were not cached, because each"
+
+
+@dataclass
+class _Cause:
+    """The attempts whose causes are equal except for the path."""
+
+    text: str
+    reason: DiscardReason | None = None
+    is_by_times: bool = False
+    seconds: float = 0.0
+    paths: Counter[str] = field(default_factory=Counter)
+    items: set[tuple[int, str]] = field(default_factory=set)
+
+    @property
+    def path(self) -> str:
+        return self.paths.most_common(1)[0][0]
+
+    def describe(self) -> str:
+        others = sorted(self.paths.keys() - {self.path})
+        return self.text.replace(_PATH, self.path) + (f" (likewise {list_some(others)})" if others else "")
+
+
+class WastedWork:
+    """Collects the attempts of one job. `option` is how its user chooses a mode of the cache."""
+
+    def __init__(self, attempts: Iterable[LoggedAttempt] = (), option: str = "--cache-by") -> None:
+        self._option, self._seconds = option, 0.0
+        self._causes: defaultdict[_Waste, dict[str, _Cause]] = defaultdict(dict)
+        for attempt in attempts:
+            self.add(attempt)
+
+    def add(self, attempt: LoggedAttempt) -> None:
+        """Note how an attempt has ended."""
+        cache = attempt.cache
+        if cache.is_hit:  # even if it was discarded, nothing has run
+            return
+        self._seconds += attempt.seconds
+        if attempt.repeated_because:
+            self._count(_Waste.REPEAT, attempt, attempt.repeated_because, attempt.path)
+        if cache.miss:
+            self._count(_Waste.MISS, attempt, cache.miss, cache.path).is_by_times = cache.is_by_times
+        if cache.obstacle:
+            self._count(_Waste.UNCACHED, attempt, cache.obstacle, "")
+
+    def _count(self, waste: _Waste, attempt: LoggedAttempt, text: str, path: str) -> _Cause:
+        text = f" {text} "
+        spelling = next((word for end in " ," if (word := f" {path}{end}") in text), "") if path else ""
+        text = (text.replace(spelling, f" {_PATH}{spelling[-1]}", 1) if spelling else text)[1:-1]
+        cause = self._causes[waste].setdefault(text, _Cause(text, DiscardReason.__members__.get(attempt.reason)))
+        cause.seconds += attempt.seconds
+        cause.paths[path] += 1
+        cause.items.add((attempt.item, attempt.title))
+        return cause
+
+    def _rank(self, waste: _Waste) -> list[_Cause]:
+        return sorted(self._causes[waste].values(), key=lambda cause: (-cause.paths.total(), min(cause.items)))
+
+    def summarize(self, noun: str = "run", *, is_confined: bool = False) -> list[str]:
+        """Return the lines for the end of the job. It `is_confined` if repeats have kept its later runs at home."""
+        lines = []
+        repeats = self._rank(_Waste.REPEAT)
+        for reason in filter(None, dict.fromkeys(cause.reason for cause in repeats)):
+            causes = [cause for cause in repeats if cause.reason is reason]
+            paths = sum((cause.paths for cause in causes), Counter[str]())
+            names = list_some([path for path, _ in paths.most_common()]) if "" not in paths else f"one {causes[0].text}"
+            detail = "" if causes[0].text == reason.value else f": {names.replace(_PATH, causes[0].path)}"
+            lines.append(f"{count_text(paths.total(), 'attempt')} {reason.value}, and had to be repeated{detail}")
+        for waste, phrase in (_Waste.MISS, "missed the cache:"), (_Waste.UNCACHED, "could not be cached: one"):
+            causes = self._rank(waste)
+            for cause in causes[:CAUSES_SHOWN_MAX]:
+                lines.append(f"{count_text(cause.paths.total(), noun)} {phrase} {cause.describe()}")
+            if rest := sum(cause.paths.total() for cause in causes[CAUSES_SHOWN_MAX:]):
+                lines.append(f"{count_text(rest, noun)} {phrase.partition(':')[0]} for other reasons")
+        return lines + list(self.list_advice(is_confined=is_confined))
+
+    def list_advice(self, *, is_confined: bool = False) -> Iterator[str]:
+        """Yield what the user can type to avoid the waste that matters."""
+        # A recall saves time, and ends by itself once the files are cached.
+        repeats = [cause for cause in self._rank(_Waste.REPEAT) if cause.reason not in (None, DiscardReason.RECALLED)]
+        lost_s = sum(cause.seconds for cause in repeats)
+        if repeats and (is_confined or lost_s > COSTLY_SHARE * self._seconds):
+            worst = max(repeats, key=lambda cause: cause.seconds)
+            loss = (
+                "other devices were left idle" if is_confined else f"{lost_s / self._seconds:.0%} of the work was lost"
+            )
+            yield f"{loss}, because a run {worst.text.replace(_PATH, worst.path)}"
+            yield f"to avoid that: {_find_remedy(worst.reason, worst.path)}"
+        if timed := next((cause for cause in self._rank(_Waste.MISS) if cause.is_by_times), None):
+            yield f"only times caused the miss for {timed.path}; {self._option} content ignores them"
+
+    def explain(self) -> list[str]:
+        """Return one line for each cause, with the items that it has hit."""
+        lines = []
+        for waste in _Waste:
+            for cause in self._rank(waste):
+                lines.append(f"{_name_items(cause)} {waste.value[len(cause.items) > 1]} {cause.describe()}")
+        return lines + list(self.list_advice())
+
+
+def _find_remedy(reason: DiscardReason | None, path: str) -> str:
+    """Return what to type so that runs are not discarded for this reason."""
+    remedy = _REMEDIES.get(reason, _AT_HOME) if reason else _AT_HOME
+    return remedy.format(path=shlex.quote(path)) if path or "{path}" not in remedy else _AT_HOME
+
+
+def _name_items(cause: _Cause) -> str:
+    shown = sorted(cause.items)[:ITEMS_SHOWN_MAX]
+    names = ", ".join(f"{item} ({one_line(title, 60)})" if title else str(item) for item, title in shown)
+    rest = len(cause.items) - len(shown)
+    return f"{'items' if len(shown) > 1 else 'item'} {names}" + (f" and {rest:,} more" if rest else "")
