@@ -16,7 +16,7 @@ from snakemake_interface_executor_plugins.executors.real import RealExecutor
 from snakemake_interface_executor_plugins.settings import ExecMode
 
 from meshwit.lazy import lazy_module
-from meshwit.programs.cache_modes import check_mode
+from meshwit.programs.run_cache.cache_modes import check_mode
 from snakemake_executor_plugin_meshwit.settings import ExecutorSettings
 
 if TYPE_CHECKING:

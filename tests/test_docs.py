@@ -338,15 +338,15 @@ def test_language_limits_match_code() -> None:
         assert row in text
 
 
-def test_the_reference_of_activities_is_up_to_date() -> None:
-    file = ROOT / "docs" / "generate_activities.py"
-    spec = importlib.util.spec_from_file_location("generate_activities", file)
+@pytest.mark.parametrize("generator", ["generate_activities", "generate_known_tools"])
+def test_a_generated_page_is_up_to_date(generator: str) -> None:
+    spec = importlib.util.spec_from_file_location(generator, ROOT / "docs" / f"{generator}.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
-    written = (ROOT / "docs" / "activities.md").read_text(encoding="utf-8")
-    assert module.reference() == written, "run: python docs/generate_activities.py"
+    written = module.TARGET.read_text(encoding="utf-8")
+    assert module.reference() == written, f"run: python docs/{generator}.py"
 
 
 def mesh_pages() -> str:

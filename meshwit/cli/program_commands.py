@@ -17,7 +17,7 @@ from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
-from meshwit.programs.cache_modes import CacheMode
+from meshwit.programs.run_cache.cache_modes import CacheMode
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.workspace.file_view.availability import resolve_local_paths
 

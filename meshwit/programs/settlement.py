@@ -17,12 +17,12 @@ import msgspec
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.model.display_text import list_some
-from meshwit.programs.borrowed_runs import BorrowedRuns
 from meshwit.programs.error_messages import find_refusal
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
 from meshwit.workspace.attempt_log import AttemptLog, CacheUse, LoggedAttempt
+from meshwit.workspace.commits.borrowed_runs import BorrowedRuns
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
 from meshwit.workspace.commits.rerun_placement import FileUse, RepeatPolicy, RunCourse, RunPlace
 from meshwit.workspace.commits.validation import (

@@ -6,16 +6,9 @@ import pytest
 
 from tests.everyday.projects import Project
 from tests.everyday.tools import TOOLS
-from tests.file_view.user_hosts import desk_of
 
 pytestmark = pytest.mark.long
 NEW_TERMINAL = "export TMUX_PANE=%7 TERM=screen WINDOWID=5 SSH_TTY=/dev/pts/9 SHLVL=4; cd in; cd .."
-
-
-@pytest.fixture(scope="module")
-def desk():
-    with desk_of(2, "--slots", "2") as made:
-        yield made
 
 
 @pytest.mark.main_path(name="pytest")

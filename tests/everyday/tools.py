@@ -103,7 +103,7 @@ TOOLS = {
         varying=r" in [\d.]+s.*",
     ),
     "mypy": Tool(
-        needs="mypy",
+        needs="import:mypy",
         item=write("in/m$n.py", "import json, shared\nreveal_type((json.dumps(shared.K), $v))"),
         script=write("shared.py", "K = $v"),
         command="mypy {}",

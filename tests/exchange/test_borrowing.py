@@ -100,6 +100,23 @@ def test_each_borrows_and_both_meshes_get_the_receipt(partners, tmp_path):
         wait_for(lambda: [one[field] for one in credit(site)] == [before + borrowed], field, site)  # noqa: B023
 
 
+@pytest.mark.parametrize("log", [None, "", "earlier\n"])
+def test_a_program_with_a_cache_and_a_log_is_not_held_against_its_lender(partners, tmp_path, log):
+    prepare(tmp_path)
+    with (tmp_path / "work.sh").open("a") as script:
+        script.write("perl keep.pl $1")
+    (tmp_path / "keep.pl").write_text("""mkdir "$ENV{HOME}/.cache";
+        for ("run.log", "$ENV{HOME}/.tool.log", "$ENV{HOME}/.cache/@ARGV") { open F, ">>$_"; print F "@ARGV\\n" }""")
+    if log is not None:
+        (tmp_path / "run.log").write_text(log)
+    _, report = each(partners[0], tmp_path)
+    borrowed, verified = counts(report)
+    assert "differs" not in report and verified < borrowed and ".tool.log" in report, report
+    assert sum(map(int, re.findall(r"(\d+) attempts? ", report))) < 4, report  # the first runs may write a header
+    assert sorted((tmp_path / "run.log").read_text().split()) == sorted(INPUTS + (log or "").split())
+    assert outputs(tmp_path) == INPUTS
+
+
 def test_a_script_borrows_from_the_dashboard(partners, tmp_path):
     if not Path(CHROMIUM).exists():
         pytest.skip("needs Chromium")

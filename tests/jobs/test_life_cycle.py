@@ -66,15 +66,17 @@ def cancelled_and_resumed(mesh, kind, shell):
     return job
 
 
+def list_damaged(kind):
+    return sorted(name for name in kind.outputs if name.startswith(("in/", "frames/")))[:1] if kind.has_files else []
+
+
 def one_item_retried(mesh, kind, shell):
     """Its file is lost first. A run that appends does so each time, so here only the first try does."""
     run = RUN.replace("echo {} >> log", "grep -qs {} log || echo {} >> log")
     line = kind.submit(shell.folder.name, run=run) if isinstance(kind, Each) else kind.submit(shell.folder.name)
     job = shell(line).stdout.strip()
     shell(f"meshwit result {job} --wait")
-    for name in (
-        sorted(name for name in kind.outputs if name.startswith(("in/", "frames/")))[:1] if kind.has_files else ()
-    ):
+    for name in list_damaged(kind):
         (shell.folder / name).write_bytes(b"damaged")
     shell(f"meshwit resume {job} --items {int(type(kind) is Each)} --again")
     return job
@@ -115,7 +117,8 @@ def test_results_match_undisturbed_run(mesh, kind_named, name, event):
     if kind.has_files:
         mesh.wait_for_delivery(job)
         assert read_files(shell.folder) == kind.inputs | kind.outputs
-        shell(f"meshwit undo {job}")
-        assert read_files(shell.folder) == kind.inputs
+        of_user = dict.fromkeys(list_damaged(kind) if event is one_item_retried else (), b"damaged")
+        shell(f"meshwit undo {job}", code=len(of_user))
+        assert read_files(shell.folder) == kind.inputs | of_user
     else:
         assert kind.fetch(shell, job) == kind.outputs

@@ -56,7 +56,8 @@ def describe_files(folder):
 
 
 class CaseBatch:
-    def __init__(self, desk, name, commands):
+    def __init__(self, desk, name, commands, mode="times"):
+        self.option = "--cache" if mode == "times" else f"--cache-by {mode}"
         self.shell, self.commands, self.history = desk.shell(name), commands, [[] for _ in commands]
         self.shell(BUILD)
         lines = (f"cd {number} && {{ {command}; }}\n" for number, command in enumerate(commands))
@@ -74,7 +75,7 @@ class CaseBatch:
         loop = r"""while read -r line; do bash -c "$line" < /dev/null; printf '%d\0' $?; done < ../commands"""
         expected = self.shell(f"{start}; rm -rf loop; cp -a work loop; cd loop; {loop}").stdout.split("\0")[:-1]
         self.outputs = expected
-        done = self.shell(f"{start}; cd work; each --cache --json -k {options} < ../commands", code=None)
+        done = self.shell(f"{start}; cd work; each {self.option} --json -k {options} < ../commands", code=None)
         runs, self.messages = list(map(json.loads, done.stdout.splitlines())), done.stderr
         assert len(runs) == len(expected), done.stderr
         for number, (run, output) in enumerate(zip(runs, expected, strict=True)):

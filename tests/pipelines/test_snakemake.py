@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import importlib.util
+import json
+import re
 import shutil
 import signal
 import time
@@ -151,6 +153,17 @@ def test_the_cache_restores_the_result_for_earlier_inputs(desk):
     line = f"for n in 1 2 1; do echo $n > hidden; {AWAY} --meshwit-cache --forceall >&2 && cat out/a; done"
     first, second, third = shell(line).stdout.splitlines()
     assert first == third and second.startswith("2 ")
+
+
+def test_the_summary_names_devices_and_misses(desk):
+    shell = workflow(desk, "summary", 'rule copy:\n  output: "out/a"\n  shell: "perl -pe1 hidden > {output}"')
+    line = f"echo %d > hidden; {AWAY} --meshwit-cache-by content --forceall 2>&1"
+    first, second, third = (shell(line % number).stdout for number in (1, 1, 2))
+    assert "1 job: 1 on d1" in first and "1 job: 1 on cache" in second
+    explained = shell(re.search(r"meshwit explain \w+", third)[0]).stdout
+    assert "(snakemake copy out/a) missed the cache: hidden has changed" in explained
+    jobs = [job for job in json.loads(shell("meshwit jobs --json").stdout) if "snakemake copy" in job["title"]]
+    assert [sum(job["peers"].values()) for job in jobs] == [1, 1, 1]
 
 
 @pytest.mark.parametrize("directive", ["shell: {}", "run: shell({})"])

@@ -23,8 +23,8 @@ from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.model.durations import parse_duration
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
-from meshwit.programs.cache_modes import CacheMode, check_mode
 from meshwit.programs.halting import Halting
+from meshwit.programs.run_cache.cache_modes import CacheMode, check_mode
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
 from meshwit.programs.templates import Template

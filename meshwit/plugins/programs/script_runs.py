@@ -14,9 +14,9 @@ from meshwit.files.access_log import FileAccess
 from meshwit.lang.value_text import text_of
 from meshwit.model.job_variables import IN_RUN_VARIABLE
 from meshwit.plugins.context import Context
-from meshwit.programs.cache_modes import check_mode
 from meshwit.programs.execution import NESTING_VARIABLE, execute
 from meshwit.programs.messages import RunReply, RunRequest, unpack
+from meshwit.programs.run_cache.cache_modes import check_mode
 from meshwit.programs.run_host import RunHost
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun, Settlement

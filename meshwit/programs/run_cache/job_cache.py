@@ -11,10 +11,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.files.blob_store import file_hash
-from meshwit.programs.cache_modes import is_by_content
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import HOME_VARIABLE, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_cache import run_store
+from meshwit.programs.run_cache.cache_modes import is_by_content
 from meshwit.programs.run_cache.cached_runs import CachedRun, decode_run, digest_of, encode_run
 from meshwit.programs.run_cache.dependencies import RunDependencies
 from meshwit.programs.run_cache.matching import EntryMatch

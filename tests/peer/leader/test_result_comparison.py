@@ -85,6 +85,19 @@ def test_runs_are_compared_by_their_output_and_files():
     assert all(difference(RUNS, run(), each) for each in (run(content=b"b"), run(b"2.txt"), run(stdout=b"x")))
 
 
+def test_a_lender_is_judged_only_by_what_it_can_return():
+    paths = b"1.txt", b"/home/u/.cache/tool/1", b"/home/u/.tool.log", b".pytest_cache/v", b".c/CACHEDIR.TAG"
+    own = pack(RunReply(changes=dict.fromkeys(paths, PathEntry(EntryKind.FILE, b"a", 0o644))), [], None)
+    assert not difference(RUNS, own, run()) and RUNS.shape(own) == RUNS.shape(run())
+
+
+def test_a_new_log_matches_the_same_appended_lines():
+    appended = run(kind=EntryKind.APPENDED)
+    assert not difference(RUNS, appended, run()) and RUNS.shape(appended) == RUNS.shape(run())
+    assert "'b' instead of 'a'" in difference(RUNS, appended, run(content=b"b"))
+    assert "an addition instead of a whole file" in difference(RUNS, run(), appended)
+
+
 def test_an_unusual_change_has_another_shape():
     assert RUNS.shape(run()) == RUNS.shape(run(b"2.txt", b"b"))
     paths = b".a.txt", b"../1.txt", b"/1.txt", b"conftest.py", b"in.csv/1.txt"

@@ -20,8 +20,8 @@ from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError, ResultPart
-from meshwit.programs.borrowed_runs import select_judged
 from meshwit.programs.messages import RunReply, unpack
+from meshwit.workspace.commits.borrowed_runs import select_judged
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.entries import Content, EntryKind, PathEntry, StoredContent, content_size
 

@@ -1,0 +1,20 @@
+"""Two devices for the tests of a module. The second has only meshwit."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.file_view.user_hosts import desk_of
+
+
+@pytest.fixture(scope="module")
+def desk():
+    with desk_of(2, "--slots", "2") as made:
+        yield made
+
+
+@pytest.fixture
+def shell(desk, request, overrides):
+    made = desk.shell(f"job{id(request)}")
+    made.variables |= overrides
+    return made

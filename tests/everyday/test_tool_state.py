@@ -1,0 +1,146 @@
+"""The caches and logs of tools cause no repeats, and wasted work is explained."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.accounts import NO_RECALL, with_view_and_copies
+
+pytestmark = pytest.mark.long
+AWAY = "--requires 'not home'"
+COUNT = """
+import os, pathlib, sys, time
+folder = pathlib.Path(os.path.expanduser(%r))
+folder.mkdir(parents=True, exist_ok=True)
+(folder / "CACHEDIR.TAG").touch()
+count = int((folder / "count").read_text()) if (folder / "count").exists() else 0
+time.sleep(1)
+(folder / "count").write_text(str(count + 1))
+(folder / f"entry{sys.argv[1]}").touch()
+"""
+
+
+@pytest.fixture
+def overrides():
+    return NO_RECALL
+
+
+@pytest.mark.main_path
+@pytest.mark.parametrize("folder", [".tool", "~/.cache/tool", "~/.npm/_logs"])
+def test_uncontested_state_is_kept_and_nothing_is_repeated(shell, folder):
+    (shell.folder / "tool.py").write_text(COUNT % folder)
+    done = shell(f"each python tool.py ::: 1 2 3 4; each python tool.py ::: 5 6; ls {folder}")
+    assert done.stdout.split() == ["CACHEDIR.TAG", "count", *(f"entry{n}" for n in range(1, 7))]
+    assert "repeated" not in done.stderr and "replaced" not in done.stderr
+
+
+@with_view_and_copies
+def test_a_tagged_folder_causes_no_repeat_and_does_not_obstruct_an_undo(shell):
+    (shell.folder / "tool.py").write_text(COUNT % ".tool")
+    done = shell("python tool.py 0; each --title tagged 'python tool.py {}; touch {}.out' ::: 1 2 3 4")
+    assert "repeated" not in done.stderr
+    assert shell("python tool.py 1; meshwit undo tagged >&2 && ls").stdout == "tool.py\n"
+
+
+@pytest.mark.parametrize(
+    ("folder", "before", "argument"),
+    [
+        ("target", ":", ""),
+        ("~/.cache/named", ":", "~/.cache/named"),
+        (".", "mkdir -p ~/.cache/job; cd ~/.cache/job", ""),
+    ],
+    ids=["visible", "named", "working folder"],
+)
+def test_data_in_a_cache_folder_stays_serial(shell, folder, before, argument):
+    (script := shell.folder / "tool.py").write_text(COUNT % folder)
+    assert shell(f"{before}; each 'python {script} {{}} {argument}' ::: 1 2 3; cat {folder}/count").stdout == "3"
+
+
+@pytest.mark.parametrize("journal", ["wal", "delete"])
+def test_a_database_that_a_library_keeps_open_does_not_keep_calls_at_home(shell, journal):
+    (shell.folder / "library.py").write_text(f"""
+import os, sqlite3
+os.makedirs(folder := os.path.expanduser("~/.cache/{journal}"), exist_ok=True)
+database = sqlite3.connect(f"{{folder}}/usage.db", isolation_level=None, check_same_thread=False)
+database.executescript("pragma journal_mode = {journal}; create table if not exists uses (n)")
+""")
+    (shell.folder / "main.py").write_text("""
+import meshwit
+def use(n):
+    from library import database
+    database.execute("insert into uses values (?)", [n])
+    with open(f"{n}.out", "w") as file:
+        file.write(str(n))
+use(0)
+list(meshwit.Executor(requires="not home").map(use, range(1, 7)))
+from library import database
+print(*database.execute("pragma integrity_check").fetchone(), *database.execute("select n from uses"))
+""")
+    assert shell("python main.py; cat *.out").stdout == "ok (0,)\n0123456"
+
+
+def test_calls_with_onnxruntime_run_on_another_device(shell):
+    pytest.importorskip("onnxruntime")
+    code = "lambda n: __import__('onnxruntime').get_device()"
+    line = f"""python -c "import meshwit; print(*meshwit.Executor(requires='not home').map({code}, range(4)))" """
+    assert shell(line).stdout.split() == ["CPU"] * 4
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        "sqlite3.connect('trials').executescript('create table if not exists t (n); insert into t values (1)')",
+        "kept.append(open('trials', 'w'))",
+    ],
+    ids=["database", "open file"],
+)
+def test_a_discarded_call_is_reported(shell, step):
+    (shell.folder / "main.py").write_text(f"""
+import meshwit, sqlite3, time
+kept = []
+def trial(_):
+    time.sleep(1)
+    {step}
+trial(0)
+executor = meshwit.Executor()
+executor.options(requires="not home").submit(int).result()
+list(executor.map(trial, range(12)))
+""")
+    assert re.search("a call was discarded .*trials", shell("python main.py").stderr)
+
+
+def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell):
+    """The program stands in for that of uutils."""
+    source = """#include <sys/stat.h>
+        int main(int n, char **a) { struct stat s; return stat(a[2], &s) && mkdir(a[2], 0777); }"""
+    shell(f"mkdir bin; echo '{source}' | gcc -xc -o bin/mkdir -")
+    assert "repeated" not in shell("each 'bin/mkdir -p out; sleep 1; touch out/{}' ::: 1 2 3 4").stderr
+    line = "each 'sleep 1; : {}; [ -d new ] || echo first; sleep 1; bin/mkdir -p new' ::: 1 2 3"
+    assert shell(line).stdout == "first\n"
+
+
+def test_conflicts_are_explained_with_their_file_and_a_remedy(shell):
+    line = "echo 0 > total; each --title sums 'n=$(cat total); sleep 1; echo $((n + {})) > total' ::: 10 20 30"
+    messages = shell(line).stderr
+    assert "had to be repeated: total" in messages and "--local total" in messages
+    (line,) = (line for line in shell("meshwit explain sums").stdout.splitlines() if "repeated" in line)
+    assert re.match(r"items? \d \(\d0\).* used total, which changed meanwhile", line)
+    job = json.loads(shell("meshwit status sums --json").stdout)
+    assert sum(job["peers"].values()) == job["done"] == 3
+
+
+def test_a_lone_command_may_use_the_free_cores(shell):
+    def count(options=""):
+        return int(shell(f"meshwit exec {AWAY} {options} nproc").stdout)
+
+    assert (count(), count("--cores 1")) == (2, 1)
+    busy = shell.start(f"exec meshwit exec {AWAY} 'echo started; sleep 600'")
+    try:
+        assert busy.stdout.readline() == "started\n"
+        assert count() == 1
+    finally:
+        busy.terminate()
+        shell.finish(busy, None)
