@@ -11,8 +11,9 @@ TARGET = Path(__file__).with_name("reference") / "known-tools.md"
 HEAD = """\
 # Known tools, paths and variables
 
-The [rules for files](path-kinds.md) and the [run cache](run-cache.md) take their knowledge of particular tools from this
-table. A tool that is not listed gets the general rules. The page is generated from `meshwit/system/known_tools.py`.
+The [rules for files](path-kinds.md) and the [run cache](run-cache.md) take their knowledge of particular tools from
+this table. A tool that is not listed gets the general rules.
+The page is generated from `meshwit/system/known_tools.py`.
 
 Entries have the wildcards of a shell. `rm -f (-r)` means `rm` with the option `-f`, optionally `-r`, and no other.
 `ffmpeg !-ts_from_file` means `ffmpeg` without that option. A tool is also recognized with a target or a version in its

@@ -26,7 +26,7 @@ TOOL_STATE: Final = KnownPaths(
     """~/.cache, $XDG_CACHE_HOME, ~/Library/Caches, ~/.ccache, $CCACHE_DIR, ~/.cargo/.global-cache,
     ~/.cargo/.package-cache, ~/.cargo/.package-cache-mutate, ~/.config/go/telemetry, ~/.config/matplotlib,
     ~/.matplotlib, ~/.cupy/kernel_cache, ~/.fontconfig, $HF_HOME, ~/.java/fonts, ~/.npm, $NUMBA_CACHE_DIR, ~/.nv,
-    $PYTHONPYCACHEPREFIX, $TORCH_HOME, ~/.triton, $UV_CACHE_DIR, ~/.wget-hsts""",
+    $PYTHONPYCACHEPREFIX, $TORCH_HOME, ~/.triton, $UV_CACHE_DIR, ~/.wget-hsts, /tmp/.ses, $TMPDIR/.ses""",
 )
 TOOL_STATE_NAMES: Final = KnownPaths(
     "Tool state in any folder.",

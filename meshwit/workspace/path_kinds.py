@@ -25,6 +25,8 @@ from meshwit.system import known_tools
 from meshwit.workspace.paths import parents
 
 CACHE_TAG: Final = b"CACHEDIR.TAG"
+STATE_VARIABLE: Final = "MESHWIT_TOOL_STATE"
+"""Lists the absolute paths of further tool state, in the form of `PATH`."""
 _ENVIRONMENT_FILE: Final = b"pyvenv.cfg"
 
 
@@ -60,12 +62,14 @@ def find_roots(variables: Mapping[str, str], python: str = "") -> PathRoots:
     """Return the roots of a caller on this device. `python` is its interpreter, if its tasks are Python calls."""
     python = python or shutil.which("python", path=variables.get("PATH")) or ""
     software = [*known_tools.ACTIVE_ENVIRONMENTS.expand(variables), *_list_python_folders(python)]
+    declared = filter(os.path.isabs, variables.get(STATE_VARIABLE, "").split(os.pathsep))
+    tool_state = [*known_tools.TOOL_STATE.expand(variables), *map(os.fsencode, declared)]
     # A variable such as `XDG_CACHE_HOME=/tmp` must not turn a folder that holds all kinds of files into a cache.
     general = (_resolve(os.fsencode(variables.get(name) or "/tmp")) for name in ("HOME", "TMPDIR"))
     excluded = {b"/", b"/tmp", *(path for folder in general for path in (*parents(folder), folder))}
     return PathRoots(
         software=frozenset(map(_resolve, software)) - excluded,
-        tool_state=frozenset(map(_resolve, known_tools.TOOL_STATE.expand(variables))) - excluded,
+        tool_state=frozenset(map(_resolve, tool_state)) - excluded,
     )
 
 

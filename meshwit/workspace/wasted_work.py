@@ -12,6 +12,7 @@ from typing import Final
 from meshwit.model.display_text import count_text, list_some, one_line
 from meshwit.workspace.attempt_log import LoggedAttempt
 from meshwit.workspace.commits.validation import DiscardReason
+from meshwit.workspace.path_kinds import STATE_VARIABLE
 
 COSTLY_SHARE: Final = 0.1
 """If repeats have taken more of a job's work, its summary says how to avoid them."""
@@ -20,14 +21,11 @@ ITEMS_SHOWN_MAX: Final = 10
 _PATH: Final = "\0"
 _AT_HOME: Final = "--requires home starts the runs on this device"
 _IN_PLACE: Final = "`meshwit each --in-place` runs them in the folder itself"
+_AS_STATE: Final = f"if it is only a tool's cache or log, set {STATE_VARIABLE}={{full_path}}"
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
-    DiscardReason.CONFLICT: (
-        "give each run its own {path}, or use -j1; "
-        "if it is only a tool's cache or log, --local {path} leaves it to each device"
-    ),
-    DiscardReason.PRIVATE: "--local {path} lets each device use its own",
-    DiscardReason.LOCKED: "end the program that has locked {path}, or leave it to each device with --local {path}",
+    DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",
+    DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
     DiscardReason.SPECIAL: _IN_PLACE,
     DiscardReason.OUTSIDE: _IN_PLACE,
     DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",
@@ -143,7 +141,10 @@ class WastedWork:
 def _find_remedy(reason: DiscardReason | None, path: str) -> str:
     """Return what to type so that runs are not discarded for this reason."""
     remedy = _REMEDIES.get(reason, _AT_HOME) if reason else _AT_HOME
-    return remedy.format(path=shlex.quote(path)) if path or "{path}" not in remedy else _AT_HOME
+    if "{" in remedy and not path:
+        return _AT_HOME
+    quoted = shlex.quote(path)
+    return remedy.format(path=quoted, full_path=quoted if path.startswith("/") else f"$PWD/{quoted}")
 
 
 def _name_items(cause: _Cause) -> str:

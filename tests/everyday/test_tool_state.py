@@ -125,11 +125,18 @@ def test_a_mkdir_that_tests_each_folder_first_causes_no_repeat(shell):
 def test_conflicts_are_explained_with_their_file_and_a_remedy(shell):
     line = "echo 0 > total; each --title sums 'n=$(cat total); sleep 1; echo $((n + {})) > total' ::: 10 20 30"
     messages = shell(line).stderr
-    assert "had to be repeated: total" in messages and "--local total" in messages
+    assert "had to be repeated: total" in messages and "-j1" in messages
     (line,) = (line for line in shell("meshwit explain sums").stdout.splitlines() if "repeated" in line)
     assert re.match(r"items? \d \(\d0\).* used total, which changed meanwhile", line)
     job = json.loads(shell("meshwit status sums --json").stdout)
     assert sum(job["peers"].values()) == job["done"] == 3
+
+
+def test_the_remedy_for_an_unknown_tool_works(shell):
+    (shell.folder / "tool.py").write_text(COUNT % "state")
+    line = "each python tool.py ::: 1 2 3"
+    remedy = re.search(r"set (MESHWIT\S+)", shell(f"python tool.py 0; {line}").stderr)[1]
+    assert "used state/count" not in shell(f"export {remedy}; {line}").stderr
 
 
 def test_a_lone_command_may_use_the_free_cores(shell):

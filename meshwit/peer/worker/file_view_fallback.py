@@ -18,6 +18,10 @@ OUTDATED_MAX: Final = 3
 """Repeats of one call after conflicts, before its failure counts against this device."""
 REPORTED_MAX: Final = 3
 """Causes of discarded calls, per step. `meshwit explain` has the others."""
+_REMEDY: Final = (
+    "to avoid that, let each call write and close files of its own; "
+    "if a file is only a library's cache or log, set MESHWIT_TOOL_STATE to its path"
+)
 _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 
 
@@ -86,9 +90,7 @@ class StepViews:
             step.reported.add(cause)
             self._notify(number, f"a call was discarded with all that it wrote, because it {cause}")
             if len(step.reported) == 1:
-                self._notify(
-                    number, "calls spread if each writes and closes its own files; local=[PATH] exempts a path"
-                )
+                self._notify(number, _REMEDY)
 
 
 def _explain_leaving(failure: TaskFailure) -> str:
