@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks.ratio import Verdict, at_most, main, measure, report
-from tests.accounts import COPIES, PATH
+from tests.accounts import PATH
 from tests.mesh.devices import ROOT, Device, devices, wait_for
 from tests.programs.hosts import Shell
 from tests.released.releases import FOLDER, Release, environment
@@ -52,7 +52,7 @@ def start_mesh(count: int, *options: str, code: Path = ROOT) -> Iterator[list[De
     with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (lab, made):
         (work := Path(base, "work")).mkdir()
         for device in made:
-            device.variables |= environment(code) | COPIES | {"PATH": PATH}
+            device.variables |= environment(code) | {"PATH": PATH}
             lab.block_multicast(device.host.index)
         made[0].up("--new", "--slots", "1")
         made[0].wait_until_up()

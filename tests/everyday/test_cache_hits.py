@@ -21,13 +21,15 @@ def run_cached(shell, command, *edits, option="--cache"):
         ("import csv, sys; print(*csv.reader(open(sys.argv[1])))", "python script"),
         ("import library, sys; print(open(sys.argv[1]).read())", "python script"),
         ("console.log(require('fs').readFileSync(process.argv[2]))", "node script"),
-        ("class Sum { public static void main(String[] a) {} }", "java --source 17 script"),
+        ("class Sum { public static void main(String[] a) {} }", "java Sum"),
         ('wc -l < "$1"', "sh script"),
     ],
     ids=["python", "python with a module", "node", "java", "sh"],
 )
 def test_a_new_terminal_and_unrelated_files_are_no_miss(shell, script, command):
     (shell.folder / "script").write_text(script)
+    if command.startswith("java"):
+        shell("cp script Sum.java; javac Sum.java")
     edits = "echo 1 > in; touch library.py", "cd /; cd - >&2; export TMUX_PANE=%3; touch notes ~/unrelated", "date > in"
     hits, messages = run_cached(shell, command, *edits)
     assert hits == [False, True, False], messages

@@ -1,0 +1,1 @@
+"""Whether a second machine ends everyday work sooner."""

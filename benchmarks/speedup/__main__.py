@@ -1,0 +1,104 @@
+"""Times whole commands with default settings: `python -m benchmarks.speedup [WORKLOAD...]`, on Linux as root.
+
+Needs the extras `test` and `bench`, and parallel, ffmpeg, ImageMagick, sqlite3, gcc, rsync and sshd. Each measurement
+on two hosts has data that no device has seen, and each result is compared with that of the usual tool.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import shutil
+import statistics
+import sys
+from collections.abc import Sequence
+
+from benchmarks.speedup.hosts import Hosts, open_hosts
+from benchmarks.speedup.workloads import WORKLOADS, Workload
+
+COLUMNS = "usual tool", "two cores", "one device", "two hosts, first", "two hosts, warm", "ssh or Dask"
+RATIOS = {
+    "one device, time over the usual tool's": ("one device", "usual tool"),
+    "two hosts at first, as a share of the speed of two cores": ("two cores", "two hosts, first"),
+    "two warm hosts, as a share of the speed of two cores": ("two cores", "two hosts, warm"),
+    "two warm hosts, speed over the usual tool's": ("usual tool", "two hosts, warm"),
+    "two warm hosts, speed over that of ssh or Dask": ("ssh or Dask", "two hosts, warm"),
+}
+_seeds = itertools.count(1)
+
+
+class Dataset:
+    """New inputs in a folder of their own. All lines that run there must give the same result."""
+
+    def __init__(self, hosts: Hosts, workload: Workload, scale: int) -> None:
+        self._hosts, self._workload, self._expected = hosts, workload, ""
+        self.shell = hosts.desk.shell(f"work{(seed := next(_seeds))}")
+        self.shell.variables |= {"seed": str(seed), "count": str(workload.count * scale)}
+        self.shell(f"set -e; mkdir in; {workload.make}")
+
+    def measure(self, line: str, cores: int = 1) -> float:
+        """Return the seconds that a line takes."""
+        pin = f"taskset -pc {','.join(self._hosts.cores[:cores])} $$ > /dev/null; jobs={cores}"
+        self.shell("rm -rf out; mkdir out; sync")
+        done = self.shell(f"{pin}; began=$EPOCHREALTIME; {{ {line}; }} >&2 && echo $began $EPOCHREALTIME")
+        result = self.shell(self._workload.check).stdout
+        self._expected = self._expected or result
+        if result != self._expected or not any((self.shell.folder / "out").iterdir()):
+            raise RuntimeError(f"`{line}` gave another result: {done.stderr}")
+        print(*done.stderr.splitlines()[-4:], sep="\n", file=sys.stderr)
+        began, ended = map(float, done.stdout.split())
+        return ended - began
+
+
+def measure_round(hosts: Hosts, workload: Workload, scale: int, *, with_rivals: bool) -> dict[str, float]:
+    """Return the seconds by column."""
+    first, second = Dataset(hosts, workload, scale), Dataset(hosts, workload, scale)
+    seconds = {"usual tool": first.measure(workload.usual), "two cores": second.measure(workload.usual, cores=2)}
+    seconds["one device"] = first.measure(workload.meshwit)
+    for stored in (hosts.caller.cache / "blobs").glob("??/*"):  # it would spare the transfer of equal outputs
+        stored.unlink()
+    with hosts.second_host():
+        seconds["two hosts, first"] = first.measure(workload.meshwit)
+        seconds["two hosts, warm"] = second.measure(workload.meshwit)
+    if with_rivals and workload.rival:
+        with hosts.start_rivals(workload.rival) as variables:
+            for data in (first, second) if "dask" in variables else (second,):  # Dask's workers keep their imports
+                data.shell.variables |= variables
+                seconds["ssh or Dask"] = data.measure(workload.rival)
+    for data in (first, second):
+        shutil.rmtree(data.shell.folder)
+    return seconds
+
+
+def print_row(cells: Sequence[str]) -> None:
+    print(f"| {' | '.join(cells)} |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=", ".join(WORKLOADS))
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--scale", type=int, default=1, help="multiplies the number of inputs")
+    parser.add_argument("--mbit", type=int, default=1000)
+    parser.add_argument("--round-trip-ms", type=int, default=0)
+    parser.add_argument("--rivals", action=argparse.BooleanOptionalAction, default=True)
+    options, rows = parser.parse_args(), []
+    if unknown := set(options.workloads) - WORKLOADS.keys():
+        parser.error(f"there is no workload {min(unknown)}")
+    print_row(["seconds", *COLUMNS])
+    print_row(["---"] * (1 + len(COLUMNS)))
+    with open_hosts(options.mbit, options.round_trip_ms) as hosts:
+        for name in options.workloads or WORKLOADS:
+            rounds = [
+                measure_round(hosts, WORKLOADS[name], options.scale, with_rivals=options.rivals)
+                for _ in range(options.rounds)
+            ]
+            rows.append({column: statistics.median(one[column] for one in rounds) for column in rounds[0]})
+            print_row([name, *(f"{rows[-1][column]:.1f}" if column in rows[-1] else "" for column in COLUMNS)])
+    for title, (above, below) in RATIOS.items():
+        if ratios := [row[above] / row[below] for row in rows if above in row]:
+            print(f"{title}: {statistics.geometric_mean(ratios):.2f}, from {min(ratios):.2f} to {max(ratios):.2f}")
+
+
+if __name__ == "__main__":
+    main()
