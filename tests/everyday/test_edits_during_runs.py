@@ -14,7 +14,7 @@ WAIT = "echo started; until [ -e go ]; do sleep 0.1; done"
 def run_around(shell, line, edit):
     """Make the edit between the two halves of a command that has `WAIT` in the middle."""
     process = shell.start(line)
-    assert process.stdout.readline() == "started\n"
+    assert process.stdout.readline().endswith("started\n"), shell.finish(process).stderr
     shell(f"{edit}; touch go")
     return shell.finish(process)
 

@@ -75,6 +75,19 @@ list(meshwit.Executor(requires="not home").map(call, "abc"))
     assert both("ls -d run*").stdout.split() == ["run0", "run1", "run2"]
 
 
+@pytest.mark.parametrize(
+    "step",
+    [
+        "n=$(cat d/e/n); sleep 1; echo $((n + 1)) > d/e/n",
+        "[ -e d/e/n ] || echo head >> d/e/n; sleep 1; echo row >> d/e/n",
+        "echo row >> d/e/n; sleep 1; wc -l < d/e/n >> d/e/n",
+    ],
+)
+def test_runs_share_a_file_in_a_folder_that_each_has_created(both, step):
+    expected = both(f"for k in 1 2 3; do mkdir -p d/e; {step}; done; cat d/e/*; rm -r d").stdout
+    assert both(f"each 'mkdir -p d/e; {step}; : {{}}' ::: 1 2 3; cat d/e/*").stdout == expected
+
+
 @pytest.mark.parametrize("kind", LOCKS)
 def test_a_run_waits_for_the_lock_of_another_program(both, kind):
     (both.folder / "locked").write_text(LOCKS[kind])

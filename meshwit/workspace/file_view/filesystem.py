@@ -105,13 +105,14 @@ class ViewFilesystem:
                 describe_memory_use(path) if self.guards_memory and record.find_status(path) else refuse(errno.ENOENT)
             )
         is_callers = bool(parent.origin) and name not in parent.children
-        path = join_path(parent.origin, name)
-        if is_callers and not parent.is_system:
+        path = join_path(self._layer.locate(parent), name)
+        if name not in parent.children and not parent.is_system:
             record.count_lookup(path)
         if (node := self._layer.find(parent, name)) is None:
             if is_callers and path in self._layer.system_paths:
                 return None
-            record.note_absence(path if is_callers else join_path(self._layer.locate(parent), name), self.thread)
+            record.note_absence(path, self.thread)
+            record.extend_absence(path)
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
@@ -165,8 +166,9 @@ class ViewFilesystem:
         return self._layer.make(folder, name, mode, target)
 
     def _depend_on_absence(self, folder: ViewNode, name: bytes) -> None:
-        if folder.origin:
-            self._layer.record.depend(join_path(folder.origin, name), None, Dependence.STATUS)
+        path = join_path(self._layer.locate(folder), name)
+        if folder.origin or self._layer.record.extend_absence(path):
+            self._layer.record.depend(path, None, Dependence.STATUS)
 
     def link(self, node: int, folder: int, name: bytes) -> NodeAttributes:
         """See `FuseFilesystem`."""
@@ -444,7 +446,7 @@ class ViewFilesystem:
             self._layer.depend(node, Dependence.CONTENT)
             if node.origin and not self._layer.record.is_live:
                 self.opened[node] = None
-        elif appends and not node.size and node.parent is not None and node.parent.origin:
+        elif appends and not node.size and self._layer.may_exist_at_caller(node):
             self._layer.record.note_append_to_empty(self._layer.locate(node), node.status, self.thread)
         if access != os.O_RDONLY:
             self._layer.write_to(node)

@@ -149,6 +149,17 @@ class TaskRecord:
             if not _is_same(now, self._shown[path]) and (now is None or seen.dependence >= Dependence.STATUS):
                 self.catch_up()
 
+    def extend_absence(self, path: bytes) -> bool:
+        """Note that a path is absent if the task found its folder absent, and return whether it did.
+
+        Several tasks may each create that folder, and then they must still notice each other's files there.
+        """
+        folder = self.observed.paths.get(os.path.dirname(path))
+        if folder is None or folder.status is not None:
+            return False
+        self.observed.paths.setdefault(path, Observation(None))
+        return True
+
     def note_absence(self, path: bytes, thread: int) -> None:
         """Note that a thread has found a name absent. Only the first one matters; see `note_creation`."""
         self._absences.setdefault(path, (thread, self._starts[thread]))

@@ -187,8 +187,12 @@ class WriteLayer:
             self.record.depend(node.origin, node.status, dependence)
         elif self.held.get(node.origin) is node and dependence is Dependence.CONTENT and not self.record.is_live:
             raise describe_change(node.origin)  # it lacks what others have appended
-        elif content and node.parent is not None and node.parent.origin and not node.origin:
+        elif content and not node.origin and self.may_exist_at_caller(node):
             self.record.depend(self.locate(node), None, dependence)
+
+    def may_exist_at_caller(self, node: ViewNode) -> bool:
+        """Whether another task could give the caller a file at the path of a node."""
+        return node.parent is not None and (bool(node.parent.origin) or self.record.extend_absence(self.locate(node)))
 
     def drop(self, node: ViewNode) -> None:
         """Forget an unchanged file that the kernel has forgotten."""
