@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Protocol
@@ -27,6 +28,10 @@ class BlobSource(Protocol):
 
     def put_open(self, file: BinaryIO, size_max: int) -> Blob:
         """Store the first bytes of an open file, which may be growing. Raises OSError."""
+        ...
+
+    def put_written(self, write: Callable[[Path], None]) -> Blob:
+        """Store the file that a function creates at a given path, without copying it. Raises OSError."""
         ...
 
     def name(self, blob: Blob) -> str:

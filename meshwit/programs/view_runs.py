@@ -32,7 +32,7 @@ from meshwit.workspace.entries import Content
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
-from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt
+from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.traced_files import TracedFiles
@@ -113,7 +113,13 @@ class _KeptView:
                 caller = described
             paths = _list_paths(caller, program.request.local_paths)
             shape = ViewShape(caller.device, caller.user, caller.group, paths, find_exempt(caller.folder))
-            self._job = _Job(key, caller, shape._replace(traces_inputs=program.request.traces_inputs))
+            if program.request.traces_inputs:  # a trace needs every request
+                shape = shape._replace(traces_inputs=True)
+            else:
+                shape = shape._replace(libraries=find_libraries(caller.folder, caller.roots), buffers_writes=True)
+            self._job = _Job(key, caller, shape)
+            if isinstance(self._source, RemoteFiles):
+                self._source.begin_job()
         return self._job
 
     def _mount(self, job: _Job, link: PeerLink | None, scratch: Path, *, trace: bytes) -> MountedView:

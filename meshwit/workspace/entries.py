@@ -5,10 +5,12 @@ Paths are bytes, since file names need not be valid Unicode. They are relative a
 
 from __future__ import annotations
 
+import contextlib
 import enum
 import io
 import os
 import stat
+from functools import partial
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final, TypeAlias
 
@@ -16,6 +18,7 @@ import msgspec
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.received_files import SMALL_BYTES_MAX
+from meshwit.system import SYSTEM
 
 INLINE_BYTES_MAX: Final = 8 * 1024 * 1024
 """Further files of one message become blobs, however small."""
@@ -138,10 +141,13 @@ class ContentPacker:
         self._room -= size
         return True
 
-    def file(self, path: Path, size: int) -> Content:
-        """The content of a file. Raises OSError."""
+    def file(self, path: Path, size: int, *, is_final: bool = False) -> Content:
+        """The content of a file. One that `is_final` is never written again, and needs no copy. Raises OSError."""
         if self.reserve(size):
             return path.read_bytes() if size else b""
+        if is_final:
+            with contextlib.suppress(OSError):  # the store may be on another disk
+                return stored_content(self._store.put_written(partial(SYSTEM.hard_link, path)))
         return stored_content(self._store.put_file(path))
 
     def data(self, data: bytes) -> Content:

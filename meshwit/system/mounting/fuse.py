@@ -28,8 +28,7 @@ _PARALLEL_DIROPS, _MAX_PAGES, _CACHE_SYMLINKS = 1 << 18, 1 << 22, 1 << 23
 _FEATURES: Final = (
     _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _DONT_MASK | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
 )
-"""The writeback cache would make small writes faster. But with it the kernel owns a file's time, and appends, which
-bypass the cache, would leave that unchanged."""
+_WRITEBACK_CACHE: Final = 1 << 16
 _DIRECT_IO, _KEEP_CACHE = 1, 2
 _SET_MODE, _SET_SIZE, _SET_ATIME, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 4, 1 << 5, 1 << 8
 _INVALIDATE_INODE, _INVALIDATE_ENTRY = 2, 3
@@ -70,10 +69,12 @@ class FuseFilesystem(Protocol):
     Attributes:
         thread: of the program that makes the current request.
         entry_s: how long the kernel may cache the name that was last returned; None for ever.
+        buffers_writes: the kernel collects small writes until a file is closed, and owns its size and time.
     """
 
     thread: int
     entry_s: int | None
+    buffers_writes: bool
 
     def lookup(self, folder: int, name: bytes) -> NodeAttributes | None: ...
     def forget(self, node: int, lookups: int) -> None: ...
@@ -224,7 +225,8 @@ class FuseConnection:
     def _initialize(self, _: int, body: memoryview) -> bytes:
         _, self.minor, read_ahead, offered = struct.unpack_from("<4I", body)
         limits = 64, 48, _WRITE_BYTES_MAX, 1, _WRITE_BYTES_MAX // 4096, 0
-        return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & _FEATURES, *limits)
+        wanted = _FEATURES | (_WRITEBACK_CACHE if self._files.buffers_writes else 0)
+        return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & wanted, *limits)
 
     def _lookup(self, folder: int, body: memoryview) -> bytes:
         found = self._files.lookup(folder, _name(body))

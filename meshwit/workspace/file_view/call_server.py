@@ -37,7 +37,7 @@ from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
-from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt
+from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
@@ -61,6 +61,7 @@ class _CallServer:
         self._roots = profile.roots
         self.paths = _list_paths(python)._replace(generated=profile.account_files)
         shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
+        shape = shape._replace(libraries=find_libraries(caller.folder, profile.roots))
         source = RemoteFiles(python.device, self._link)
         publish = self._publish if python.is_training else None
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)

@@ -66,7 +66,7 @@ class ExportedFiles:
         try:
             if isinstance(query, ExaminePaths):
                 return self._examine(query)
-            return self._list(query) if isinstance(query, ListNames) else self._read(query.file)
+            return self._list(query) if isinstance(query, ListNames) else self._read_all(query)
         except OSError as reason:
             return ViewAnswer(error=reason.errno or errno.EIO)
 
@@ -129,10 +129,21 @@ class ExportedFiles:
             )
         return ViewAnswer(names=names)
 
-    def _read(self, file: FileBlocks) -> ViewAnswer:
+    def _read_all(self, query: ReadBlocks) -> ViewAnswer:
+        answer, room = ViewAnswer(data=self._read(query.file), other_data=[]), BLOCKS_MAX * BLOCK_BYTES
+        for file in query.others:
+            try:
+                data = self._read(file) if room > 0 else b""
+            except (OSError, ViewFaultError):  # a task that needs it asks again, and learns why
+                data = b""
+            answer.other_data.append(data)
+            room -= len(data)
+        return answer
+
+    def _read(self, file: FileBlocks) -> bytes:
         self._check(file.path, is_folder=False)
         size = min(len(file.blocks), BLOCKS_MAX) * BLOCK_BYTES
-        return ViewAnswer(data=self._files.read(file.path, file.status, file.blocks[0] * BLOCK_BYTES, size))
+        return self._files.read(file.path, file.status, file.blocks[0] * BLOCK_BYTES, size)
 
     def _check(self, path: bytes, *, is_folder: bool) -> None:
         if not _is_real(path):  # a view follows links itself, so this one is new, or meant to get around the check

@@ -25,7 +25,7 @@ from meshwit.system.mounting.fuse import (
     OpenedFile,
     pack_names,
 )
-from meshwit.workspace.file_view.nodes import ViewNode
+from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, describe_memory_use
 from meshwit.workspace.file_view.queries import BLOCK_BYTES, ViewFaultError, count_blocks, join_path
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
@@ -69,16 +69,17 @@ class ViewFilesystem:
         on_complete: called after each change but a write, with the file if a program has just closed one.
 
     Attributes:
-        cached_names: what the kernel may have cached since the last task began, except the system's files.
+        cached_names: what the kernel may have cached since the last task began, except software.
         opened: the caller's files that were opened for reading since then.
         guards_memory: see `private_memory`.
+        buffers_writes: see `FuseFilesystem`.
     """
 
     def __init__(
         self, layer: WriteLayer, disk: Path, reserved: tuple[bytes, ...], on_complete: Callable[[ViewNode | None], None]
     ) -> None:
         self.thread = 0
-        self.guards_memory = False
+        self.guards_memory = self.buffers_writes = False
         self.entry_s: int | None = None
         self.cached_names: dict[tuple[ViewNode, bytes], ViewNode] = {}
         self.opened: dict[ViewNode, None] = {}
@@ -106,10 +107,10 @@ class ViewFilesystem:
             )
         is_callers = bool(parent.origin) and name not in parent.children
         path = join_path(self._layer.locate(parent), name)
-        if name not in parent.children and not parent.is_system:
+        if name not in parent.children and not parent.is_software:
             record.count_lookup(path)
         if (node := self._layer.find(parent, name)) is None:
-            if is_callers and path in self._layer.system_paths:
+            if is_callers and path in self._layer.software_paths and parent.is_software:
                 return None
             record.note_absence(path, self.thread)
             record.extend_absence(path)
@@ -124,7 +125,7 @@ class ViewFilesystem:
     def _enter(self, folder: ViewNode, name: bytes, node: ViewNode) -> NodeAttributes:
         node.lookups += 1
         self._nodes[node.number] = node
-        if node.is_system or node.origin in self._layer.rules.mount_points:
+        if (node.is_software and name not in folder.children) or node.origin in self._layer.rules.mount_points:
             self.entry_s = None
         elif node.is_mounted or self._layer.record.is_live:
             self.entry_s = ENTRY_S if node.is_folder else 0
@@ -133,7 +134,7 @@ class ViewFilesystem:
             self.cached_names[folder, name] = node
             if node.status and not node.content and name.endswith((b".py", b".pyc")):
                 return self.examine(node.number)  # Python always does, which would be a request per file
-        return self._describe(node, is_watched=not (node.is_system or node.is_folder))
+        return self._describe(node, is_watched=not (node.is_software or node.is_folder))
 
     def forget(self, node: int, lookups: int) -> None:
         """See `FuseFilesystem`."""
@@ -326,7 +327,8 @@ class ViewFilesystem:
             if found.content and not found.handles:
                 found.content.close()
             self._on_complete(None)
-        return self._describe(found, is_watched=False)
+        # The kernel sets the time after a buffered append, and a later look at the size must still be noticed.
+        return self._describe(found, is_watched=bool(found.content and found.content.appended_from is not None))
 
     def set_access_time(self, node: int) -> None:
         """See `FuseFilesystem`. A change carries only the modification time."""
@@ -406,6 +408,7 @@ class ViewFilesystem:
             if error.fault.kind is not ViewFaultKind.CHANGED or is_second_try:
                 raise
             self._layer.record.catch_up()
+            self._layer.software_paths.pop(node.origin, None)
             raise self._ask_to_reopen(node) from None
         return self._add_handle(node, flags)
 
@@ -440,6 +443,8 @@ class ViewFilesystem:
     def _add_handle(self, node: ViewNode, flags: int) -> OpenedFile:
         access = flags & os.O_ACCMODE
         appends = access == os.O_WRONLY and bool(flags & os.O_APPEND)
+        if node.content and node.content.gap and not appends:
+            raise node.content.gap
         if flags & os.O_TRUNC:
             self._resize(node, 0)
         elif access != os.O_WRONLY:
@@ -454,7 +459,7 @@ class ViewFilesystem:
         node.handles += 1
         node.writers += access != os.O_RDONLY
         self._files[handle := next(self._handles)] = _FileHandle(node, access != os.O_RDONLY, appends)
-        return OpenedFile(handle, is_direct=appends)
+        return OpenedFile(handle, is_direct=appends and not self.buffers_writes)
 
     def read(self, node: int, offset: int, size: int) -> bytes:
         """See `FuseFilesystem`."""
@@ -462,15 +467,30 @@ class ViewFilesystem:
         if (size := min(size, found.size - offset)) <= 0:
             return b""
         if found.content:
-            return found.content.read(self._layer.source, offset, size)
+            return self._read_written(found, found.content, offset, size)
         assert found.status is not None
         found.read_blocks.update(range(offset // BLOCK_BYTES, count_blocks(offset + size)))
         return self._layer.source.read(found.origin, found.status, offset, size)
 
+    def _read_written(self, node: ViewNode, content: PrivateContent, offset: int, size: int) -> bytes:
+        """To buffer an append, the kernel reads the last page. That must work after appends by others too."""
+        try:
+            return content.read(self._layer.source, offset, size)
+        except (ViewFaultError, OSError) as error:
+            if node.appenders < node.handles or offset >= content.inherited:
+                raise
+            content.gap, missing = error, min(size, content.inherited - offset)
+            return bytes(missing) + content.read(self._layer.source, content.inherited, size - missing)
+
     def write(self, handle: int, offset: int, data: memoryview) -> None:
         """See `FuseFilesystem`."""
         node, _, appends = self._files[handle]
-        is_tail = appends and offset >= node.size  # the kernel writes cached pages through any handle
+        # The kernel writes cached pages whole, and through any handle.
+        start = node.content.appended_from if node.content else None
+        if self.buffers_writes and start is not None and node.appenders == node.writers:
+            data, offset, is_tail = data[max(0, start - offset) :], max(offset, start), True
+        else:
+            is_tail = appends and offset >= node.size and not self.buffers_writes
         if not is_tail:
             self._layer.depend(node, Dependence.CONTENT)
             if node.content and node.content.inherited:
@@ -503,7 +523,7 @@ class ViewFilesystem:
     def open_folder(self, node: int) -> int:
         """See `FuseFilesystem`."""
         self._require(found := self._nodes[node], MAY_READ)
-        if found.origin and not found.is_system:
+        if found.origin and not found.is_software:
             self._layer.record.observed.opened_folders.add(found.origin)
         self._folders[handle := next(self._handles)] = _FolderHandle(found)
         return handle

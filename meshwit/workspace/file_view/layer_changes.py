@@ -102,7 +102,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the sparse file {display_path(path)}")
     if not node.handles:
         content.close()
-    whole = packer.file(content.file, node.size)
+    whole = packer.file(content.file, node.size, is_final=not node.handles)
     return msgspec.structs.replace(entry, content=whole, source=path if node.origin == path else b"")
 
 

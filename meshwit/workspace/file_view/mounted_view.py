@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -46,8 +46,8 @@ from meshwit.workspace.path_kinds import (
 )
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
 
-SYSTEM_CURRENT_S: Final = 30.0
-"""Within a job, the system's files are compared with the caller's this often."""
+SOFTWARE_CURRENT_S: Final = 30.0
+"""Within a job, the software is compared with the caller's this often."""
 RELEASE_S: Final = 0.2
 """The kernel reports in the background that a file was closed."""
 DROP_VARIABLE: Final = "MESHWIT_FILE_VIEW_DROP"
@@ -60,7 +60,8 @@ class ViewShape(NamedTuple):
 
     Attributes:
         device: the caller's.
-        exempt: see `LayerRules`.
+        exempt, libraries: see `LayerRules`.
+        buffers_writes: see `FuseFilesystem`. All files must be closed when a task ends.
         traces_inputs: see `TracingFilesystem`.
     """
 
@@ -70,6 +71,8 @@ class ViewShape(NamedTuple):
     paths: DevicePaths
     exempt: bytes = b""
     traces_inputs: bool = False
+    libraries: frozenset[bytes] = frozenset()
+    buffers_writes: bool = False
 
 
 class TaskOutcome(NamedTuple):
@@ -95,6 +98,12 @@ class TaskOutcome(NamedTuple):
 def find_exempt(folder: bytes) -> bytes:
     """The `ViewShape.exempt` for a job's folder."""
     return folder if folder.startswith(tuple(system + b"/" for system in SYSTEM_FOLDERS)) else b""
+
+
+def find_libraries(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
+    """The `ViewShape.libraries` for a job's folder. The rest of an environment may hold projects and their data."""
+    folders = (root + name for root in (roots or NO_ROOTS).software for name in (b"/lib", b"/lib64"))
+    return frozenset(path for path in folders if not (folder + b"/").startswith(path + b"/"))
 
 
 class MountedView:
@@ -155,6 +164,7 @@ class MountedView:
             hidden=withheld.union(shape.paths.hidden),
             withheld=withheld,
             exempt=shape.exempt,
+            libraries=shape.libraries,
             is_root=shape.user == 0,
         )
         self._layer = WriteLayer(
@@ -163,6 +173,7 @@ class MountedView:
         reserved = (join_path(os.fsencode(own.resolve()), b"") for own in (undo_folder(), SYSTEM.cache_folder()))
         kind = TracingFilesystem if shape.traces_inputs else ViewFilesystem
         self._files = kind(self._layer, self.private, tuple(reserved), self._note_completion)
+        self._files.buffers_writes = shape.buffers_writes
         if isinstance(self._files, TracingFilesystem):
             self._files.begin_trace(NOT_TRACED)
         device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
@@ -265,7 +276,7 @@ class MountedView:
         return record
 
     def begin(self, folder: bytes, job: object, roots: PathRoots | None = None) -> None:
-        """Prepare for a task that starts in a folder. For another `job`, the system's files are checked again."""
+        """Prepare for a task that starts in a folder. For another `job`, the software is checked again."""
         changed: list[tuple[ViewNode, bytes]] = []
         if isinstance(self._files, TracingFilesystem):
             with self._lock:
@@ -278,9 +289,12 @@ class MountedView:
             self._roots = roots
             self._layer.record.begin(folder, roots)
             self._source.begin_task()
-            if self._job not in (None, job) or time.monotonic() - self._refreshed_at > SYSTEM_CURRENT_S:
-                changed, self._refreshed_at = self._layer.refresh_system(), time.monotonic()
+            if self._job not in (None, job) or time.monotonic() - self._refreshed_at > SOFTWARE_CURRENT_S:
+                changed, self._refreshed_at = self._layer.refresh_software(), time.monotonic()
             self._job = job
+        self._expire_software(changed)
+
+    def _expire_software(self, changed: Iterable[tuple[ViewNode, bytes]]) -> None:
         for parent, name in changed:
             self._connection.expire_name(parent.number, name, drop=not self._can_expire)
             self._connection.expire_attributes(parent.number)
@@ -318,6 +332,7 @@ class MountedView:
             self._files.opened = {}
             replaced, names = set(self._layer.reset(has_processes=has_processes)), self._files.cached_names
             self._files.cached_names = {}
+            software, self._layer.changed_software = self._layer.changed_software, set()
             self._names.clear()
             self._source.release_others({node.origin for node, _ in self._files.list_open()})
             self._layer.record = self._start_record(record.observed.folder)
@@ -328,6 +343,7 @@ class MountedView:
             else:
                 self._importers.clear()
         self._expire(names, replaced, record.observed.folder)
+        self._expire_software(software)
         return TaskOutcome(
             changes=changes,
             observations=record.observed,
@@ -371,7 +387,7 @@ class MountedView:
         kinds = PathKinds(self._layer.record.observed.folder, self._roots or NO_ROOTS, exists=lambda _: False)
         for node, _ in self._files.list_open():
             is_loaded = is_shared_library(node.name) or (node.mode & 0o111 and b"/bin/" in node.origin)
-            if not (is_loaded or node.content or node.is_system) and node.status:
+            if not (is_loaded or node.content or node.is_software) and node.status:
                 self._layer.record.depend(node.origin, node.status, Dependence.CONTENT)
                 self._layer.record.has_open_data |= kinds.is_data(node.origin)
 

@@ -28,6 +28,7 @@ class ViewNode:
         children: of a folder, the names that differ from the caller's; None for a removed one.
         content: of a file that has been written.
         is_system: it is part of the system, which no task changes.
+        is_software: it is taken to be constant during a job, so the kernel keeps its name. So is all of the system.
         is_mounted: a path of this device is mounted on it, or below it.
         is_retired: its name now stands for another node, which the kernel may not know yet.
         has_new_attributes: its mode or time was set.
@@ -45,6 +46,7 @@ class ViewNode:
         "has_new_attributes",
         "is_mounted",
         "is_retired",
+        "is_software",
         "is_system",
         "links",
         "lookups",
@@ -70,7 +72,7 @@ class ViewNode:
         self.name = b""
         self.children: dict[bytes, ViewNode | None] = {}
         self.content: PrivateContent | None = None
-        self.is_system = self.is_mounted = self.is_retired = self.has_new_attributes = False
+        self.is_system = self.is_software = self.is_mounted = self.is_retired = self.has_new_attributes = False
         self.lookups = self.handles = self.writers = self.appenders = 0
         self.links = 1
         self.read_blocks: set[int] = set()
@@ -100,6 +102,7 @@ class PrivateContent:
         inherited: this many bytes at the start are still the caller's, and are not stored here.
         appended_from: where the bytes begin that the caller lacks, as long as the task has only appended.
         is_pending: it has changes that the caller lacks.
+        gap: the error because of which the kernel has cached zeros in place of inherited bytes.
     """
 
     def __init__(self, file: Path, node: ViewNode) -> None:
@@ -107,6 +110,7 @@ class PrivateContent:
         self.appended_from: int | None = node.size
         self._origin, self._status = node.origin, node.status
         self._descriptor = -1
+        self.gap: Exception | None = None
 
     def create(self) -> None:
         """Make the file, which is otherwise left until the first write."""

@@ -96,9 +96,10 @@ class ListNames(msgspec.Struct, frozen=True, tag=2):
 
 
 class ReadBlocks(msgspec.Struct, frozen=True, tag=3):
-    """Asks for the bytes of consecutive blocks."""
+    """Asks for the bytes of consecutive blocks, and for those of `others` as far as they can be read."""
 
     file: FileBlocks
+    others: list[FileBlocks] = []
 
 
 class NeedBlocks(msgspec.Struct, frozen=True, tag=4):
@@ -178,6 +179,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         suggested: blocks that this device will probably need.
         is_home_idle: the caller's device could start a task of the job at once.
         was_queued: it had to wait behind blocks that were on their way to this device.
+        other_data: for each of `ReadBlocks.others`; empty for one that cannot be read. Earlier releases send none.
     """
 
     fault: ViewFault | None = None
@@ -190,6 +192,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     suggested: list[FileBlocks] = []
     is_home_idle: bool = False
     was_queued: bool = False
+    other_data: list[bytes] = []
 
 
 def count_blocks(size: int) -> int:

@@ -142,6 +142,10 @@ class RemoteFiles:
         self._fastest_lookup_s = math.inf
         self._name_version = lru_cache(256)(name_version)
 
+    def begin_job(self) -> None:
+        """Forget which paths tasks keep using, since those of another job would crowd out the new ones."""
+        self._tried, self._used, self._used_earlier = set(), set(), set()
+
     def begin_task(self) -> None:
         """See `FileSource`. The first lookup asks about the expected paths too."""
         if self._used:

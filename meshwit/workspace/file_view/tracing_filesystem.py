@@ -64,7 +64,7 @@ class TracingFilesystem(ViewFilesystem):
         self._starting: set[int] = set()
         self._subjects: dict[ViewNode, TracedPath] = {}
         self._looked_up: dict[int, ViewNode] = {}
-        self._layer.system_paths.clear()
+        self._layer.software_paths.clear()
         self._layer.on_listing = self._note_listing
 
     def take_trace(self) -> InputTrace:

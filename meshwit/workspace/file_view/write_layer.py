@@ -32,7 +32,7 @@ from meshwit.workspace.observations import (
     FileStatus,
     ViewFaultKind,
 )
-from meshwit.workspace.paths import display_path, parents
+from meshwit.workspace.paths import display_path, is_code, parents
 
 MOVED_ENTRIES_MAX: Final = 20_000
 """A folder is moved file by file. A run that moves a larger one is repeated in place."""
@@ -48,6 +48,7 @@ class LayerRules(NamedTuple):
         exempt: a folder within the system's that tasks may change all the same.
         is_root: the caller is root, so that permissions do not show which folders are the system's.
         withheld: those of the hidden paths that hold the caller's data, which a task must not replace.
+        libraries: folders of software besides the system's. Tasks may change these.
     """
 
     mount_points: Mapping[bytes, bool]
@@ -55,6 +56,7 @@ class LayerRules(NamedTuple):
     exempt: bytes
     is_root: bool
     withheld: frozenset[bytes] = frozenset()
+    libraries: frozenset[bytes] = frozenset()
 
 
 class WriteLayer:
@@ -67,7 +69,8 @@ class WriteLayer:
         changed_folders: the caller's folders that have other children or attributes, and are still in place.
         vacated: the caller's paths whose files or folders were removed or moved.
         held: written files that were still open when the layer was reset, by their paths.
-        system_paths: what the kernel may have cached of the system's files.
+        software_paths: what the kernel may have cached of the software.
+        changed_software: the folders and names in which it differs from that, until the kernel is told.
         on_listing: called with the caller's entries of a folder, whenever they are used.
     """
 
@@ -83,7 +86,9 @@ class WriteLayer:
         self.changed_folders: dict[ViewNode, None] = {}
         self.vacated: set[bytes] = set()
         self.held: dict[bytes, ViewNode] = {}
-        self.system_paths: dict[bytes, tuple[ViewNode, FileStatus | None]] = {}
+        self.software_paths: dict[bytes, tuple[ViewNode, FileStatus | None]] = {}
+        self.changed_software: set[tuple[ViewNode, bytes]] = set()
+        self._software_names: dict[bytes, FolderNames] = {}
         self.on_listing: Callable[[ViewNode, FolderNames], None] = lambda *_: None
         self._contents, self._on_name = contents, on_name
         self._numbers = itertools.count(ROOT_NODE + 1)
@@ -111,15 +116,16 @@ class WriteLayer:
 
     def _find_callers(self, folder: ViewNode, path: bytes) -> ViewNode | None:
         is_system = path in SYSTEM_FOLDERS or (folder.is_system and path != self.rules.exempt)
+        is_library = not is_system and (path in self.rules.libraries or (folder.is_software and not folder.is_system))
         if path in self.rules.mount_points:
             status: FileStatus | None = _STAND_IN if self.rules.mount_points[path] else FileStatus(stat.S_IFREG)
         elif path in self._above_mounts:
             status = self._find_parent_of_mount(path)
         elif path in self.rules.hidden or _is_process_record(path):
             return None
-        elif is_system:
-            status = self.system_paths[path][1] if path in self.system_paths else self.source.status(path)
-            self.system_paths[path] = folder, status
+        elif is_system or is_library:
+            status = self.software_paths[path][1] if path in self.software_paths else self.source.status(path)
+            self.software_paths[path] = folder, status
         else:
             status = self.record.find_status(path)
         if status is None:
@@ -136,6 +142,7 @@ class WriteLayer:
         else:
             node.status = status  # the access time is no part of the version
         node.is_system = is_system and (self.rules.is_root or not status.rights & MAY_WRITE)
+        node.is_software = node.is_system or is_library
         node.is_mounted = path in self._above_mounts or path in self.rules.mount_points
         return node
 
@@ -154,7 +161,8 @@ class WriteLayer:
         names: dict[bytes, int] = {}
         if folder.origin and folder.status is not _STAND_IN:
             path = folder.origin
-            found = self.source.names(path) if folder.is_system else self.record.list_names(path, thread)
+            is_constant = folder.is_system or (folder.is_software and thread is not None)
+            found = self._list_software(folder) if is_constant else self.record.list_names(path, thread)
             self.on_listing(folder, found)
             names = dict(zip(found.split(), [kind << 12 for kind in found.types], strict=True))
             records = [name for name in names if _is_process_record(join_path(path, name))] if path == b"/tmp" else []
@@ -171,6 +179,12 @@ class WriteLayer:
                 names[name] = child.mode
         return names
 
+    def _list_software(self, folder: ViewNode) -> FolderNames:
+        known, (_, status) = self._software_names.get(folder.origin), self.software_paths.get(folder.origin, (0, None))
+        if not (known and status and known.changed_ns == status.changed_ns):
+            known = self._software_names[folder.origin] = self.source.names(folder.origin)
+        return known
+
     def locate(self, node: ViewNode) -> bytes:
         """The current path of a node."""
         if node.is_folder and node.origin:
@@ -182,6 +196,8 @@ class WriteLayer:
         """Note a use of what a node has from the caller. For a file that was only appended to, that is its absence."""
         content = node.content
         if node.is_system or node.is_mounted or (content and not content.inherited and content.appended_from is None):
+            return
+        if node.is_software and not content and is_code(node.origin):  # a task uses thousands of these
             return
         if node.origin and node.status is not None:
             self.record.depend(node.origin, node.status, dependence)
@@ -251,6 +267,7 @@ class WriteLayer:
             for child in contents[node].values():
                 _check_ordinary(child)
         for node, children in contents.items():
+            self.changed_software.update((node, name) for name in children if node.is_software)
             node.children = dict(children)
             for name, child in children.items():
                 if node.origin and not child.is_folder and child.origin == join_path(node.origin, name):
@@ -265,6 +282,8 @@ class WriteLayer:
         if node.is_folder:
             if node.origin:
                 self.changed_folders[node] = None
+                if node.is_software:  # its lookup was not recorded
+                    self.record.depend(node.origin, node.status, Dependence.NAME)
             return
         if node.status is not None and self._unchanged.get(node.origin) is node:
             assert node.parent is not None
@@ -316,7 +335,7 @@ class WriteLayer:
             self.record.depend(node.origin, node.status, Dependence.STATUS)
         if node.is_folder:
             self.changed_folders.pop(node, None)
-            node.origin, node.status = b"", None
+            node.origin, node.status, node.is_software = b"", None, False
 
     def _report_names(self, node: ViewNode) -> None:
         for path, found in self._walk_from(self.locate(node), node) if node.links else ():
@@ -363,22 +382,27 @@ class WriteLayer:
             else:
                 replaced.append(node)
                 self._retire(node)
+        for path in (*self.vacated, *(path for path, _ in walked)):
+            self.software_paths.pop(path, None)
         for folder in self.changed_folders:
+            if folder.is_software and folder.parent is not None:
+                self.software_paths.pop(folder.origin, None)
+                self.changed_software.update([(folder.parent, folder.name)], ((folder, n) for n in folder.children))
             folder.children = {}
         self.changed_folders, self.vacated = {}, set()
         return replaced
 
-    def refresh_system(self) -> list[tuple[ViewNode, bytes]]:
-        """Compare the system's files with the caller's. Returns the folders and names of those that have changed."""
-        self.source.refresh(self.system_paths)
+    def refresh_software(self) -> list[tuple[ViewNode, bytes]]:
+        """Compare the software with the caller's. Returns the folders and names of those that have changed."""
+        self.source.refresh(self.software_paths)
         changed = []
-        for path, (folder, status) in list(self.system_paths.items()):
+        for path, (folder, status) in list(self.software_paths.items()):
             try:
                 now = self.source.status(path)
             except OSError:
                 now = FileStatus(0)
             if (now and (now.version, now.modified_ns)) != (status and (status.version, status.modified_ns)):
-                del self.system_paths[path]
+                del self.software_paths[path]
                 changed.append((folder, os.path.basename(path)))
         return changed
 

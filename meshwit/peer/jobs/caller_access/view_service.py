@@ -32,6 +32,7 @@ from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.file_view.block_cache import BlockCache, name_version
 from meshwit.workspace.file_view.queries import (
+    BLOCK_BYTES,
     CommitChanges,
     FileBlocks,
     NeedBlobs,
@@ -45,9 +46,11 @@ from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
 SILENCE_S: Final = 30.0
 """Queries fail if their leader has answered none for this long. Until then, their tasks cannot even be killed."""
-RUN_BLOCKS_MAX: Final = 4
-AHEAD_BLOCKS_MAX: Final = 16
-"""Prefetched blocks in transit for one step. A block that a task waits for queues behind them."""
+RUN_BLOCKS_MAX: Final = 8
+AHEAD_BYTES_MAX: Final = 2 << 20
+"""Prefetched bytes in transit for one step. A block that a task waits for queues behind them."""
+BUNDLED_FILES_MAX: Final = 100
+"""In one query. Each query costs both peers about as much as sending twenty small files."""
 QUEUED_FILES_MAX: Final = 20_000
 TENANTS_MAX: Final = 256
 _SECRET_BYTES: Final = 32
@@ -64,7 +67,12 @@ class _Step:
     tenant: str
     queue: deque[Iterator[FileBlocks]] = field(default_factory=deque)
     in_transit: int = 0
+    takes_bundles: bool = True
     is_home_idle: bool = False
+
+
+def _count_bytes(runs: Sequence[FileBlocks]) -> int:
+    return sum(min(len(run.blocks) * BLOCK_BYTES, run.status.size - run.blocks[0] * BLOCK_BYTES) for run in runs)
 
 
 def _fail(detail: str) -> ViewAnswer:
@@ -203,7 +211,7 @@ class ViewService:
         awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
         version = name_version(step.leader, file.path, file.status)
         for run in self._split(step, awaited):
-            self._start(step, run)
+            self._start(step, [run])
         transfers = {transfer for block in awaited.blocks if (transfer := self._transfers.get((version, block)))}
         step.queue.appendleft(self._split(step, msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])))
         self._prefetch(step)
@@ -211,6 +219,7 @@ class ViewService:
             return None
         if transfers:
             await asyncio.wait(transfers)
+        # If a bundle has failed, the view asks again, and gets the answer for its own file.
         answers = (transfer.result() for transfer in transfers)
         return next((answer for answer in answers if answer.fault or answer.error), ViewAnswer())
 
@@ -227,30 +236,43 @@ class ViewService:
             yield FileBlocks(file.path, file.status, run)
 
     def _prefetch(self, step: _Step) -> None:
-        while step.queue and step.in_transit < AHEAD_BLOCKS_MAX:
-            if (run := next(step.queue[0], None)) is None:
-                step.queue.popleft()
-            else:
-                self._start(step, run)
+        while step.queue and step.in_transit < AHEAD_BYTES_MAX:
+            runs, room = list[FileBlocks](), RUN_BLOCKS_MAX * BLOCK_BYTES // 2
+            while step.queue and room > 0 and len(runs) < (BUNDLED_FILES_MAX if step.takes_bundles else 1):
+                if (run := next(step.queue[0], None)) is None:
+                    step.queue.popleft()
+                else:
+                    runs.append(run)
+                    room -= _count_bytes([run])
+            if runs:
+                self._start(step, runs)
 
-    def _start(self, step: _Step, run: FileBlocks) -> None:
-        version = name_version(step.leader, run.path, run.status)
-        step.in_transit += len(run.blocks)
-        transfer = self._spawn(self._transfer(step, run, version))
-        self._transfers |= {(version, block): transfer for block in run.blocks}
+    def _start(self, step: _Step, runs: list[FileBlocks]) -> None:
+        versions = [name_version(step.leader, run.path, run.status) for run in runs]
+        step.in_transit += _count_bytes(runs)
+        transfer = self._spawn(self._transfer(step, runs, versions))
+        for run, version in zip(runs, versions, strict=True):
+            self._transfers |= {(version, block): transfer for block in run.blocks}
 
-    async def _transfer(self, step: _Step, run: FileBlocks, version: str) -> ViewAnswer:
+    async def _transfer(self, step: _Step, runs: list[FileBlocks], versions: list[str]) -> ViewAnswer:
+        def store() -> None:
+            for run, version, data in zip(runs, versions, [answer.data, *answer.other_data], strict=False):
+                self._cache.store(version, run.blocks[0], data)
+
         try:
-            answer = await self._request(step, ReadBlocks(run))
+            answer = await self._request(step, ReadBlocks(runs[0], runs[1:]))
             if answer.data:
-                await asyncio.to_thread(self._cache.store, version, run.blocks[0], answer.data)
+                step.takes_bundles &= len(answer.other_data) == len(runs) - 1
+                await asyncio.to_thread(store)
         except OSError as reason:
             answer = _fail(f"could not cache a file in {self._cache.folder}: {reason.strerror}")
         finally:
-            step.in_transit -= len(run.blocks)
-            for block in run.blocks:
-                self._transfers.pop((version, block), None)
-        if answer.fault and answer.fault.kind is ViewFaultKind.SERVING:
+            step.in_transit -= _count_bytes(runs)
+            for run, version in zip(runs, versions, strict=True):
+                for block in run.blocks:
+                    self._transfers.pop((version, block), None)
+        is_lost = answer.fault is not None and answer.fault.kind is ViewFaultKind.SERVING
+        if is_lost:
             step.queue.clear()
         self._prefetch(step)
-        return ViewAnswer(fault=answer.fault, error=answer.error)
+        return ViewAnswer(fault=answer.fault, error=answer.error) if is_lost or len(runs) == 1 else ViewAnswer()
