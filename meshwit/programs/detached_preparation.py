@@ -20,10 +20,7 @@ from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.queries import CallerProfile
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    NO_ROOTS,
-    PathRoots,
-)
+from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
 from meshwit.workspace.paths import display_path
 
 

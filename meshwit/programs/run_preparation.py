@@ -31,10 +31,7 @@ from meshwit.workspace.copies.snapshots import FolderSnapshot, FolderView, NotPo
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience, FolderListing
-from meshwit.workspace.path_kinds import (
-    PathRoots,
-    find_roots,
-)
+from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.paths import display_path
 
 if TYPE_CHECKING:

@@ -81,7 +81,6 @@ class Settlement:
 
     Attributes:
         waste: the repeats and cache misses so far.
-        borrowed: what is known for the replies of lenders.
         on_attempt: called with each attempt that has ended.
         policy: what has been learned about the job.
         has_runs_in_place: some runs use the folder itself, so their locks mean nothing to those in views.
@@ -96,7 +95,7 @@ class Settlement:
         self._folder, self._real_folder = folder, os.path.realpath(os.fsencode(folder.folder))
         self._reserved: set[bytes] = set()
         """Shared files that runs change in place, which no copy can be validated against."""
-        self.waste, self.borrowed = WastedWork(), BorrowedRuns()
+        self.waste, self._borrowed = WastedWork(), BorrowedRuns()
         self.on_attempt: Callable[[LoggedAttempt], object] = lambda _: None
         self._reported_edits: set[bytes] = set()
         self._unguarded: set[str] = set()
@@ -232,8 +231,8 @@ class Settlement:
         self, attempt: Attempt, reply: RunReply, label: str, record: CompletionRecord
     ) -> AppliedAttempt | Discard:
         if not reply.is_borrowed:
-            self.borrowed.learn(attempt)
-        elif isinstance(adapted := self.borrowed.adapt(attempt, self._list_headless), Discard):
+            self._borrowed.learn(attempt)
+        elif isinstance(adapted := self._borrowed.adapt(attempt, self._list_headless), Discard):
             return adapted
         else:
             attempt = adapted
@@ -343,6 +342,9 @@ class Settlement:
             self._reported_edits.update(edited)
             message = f"{list_some(list(map(display_path, edited)))} changed after the run had begun; its result counts"
             warnings.append(ActivityWarning("file-edited", message))
+        if reply.is_borrowed and (unreturned := self._borrowed.take_unreturned()):
+            message = f"lenders return only the job's folder, so their runs do not write {display_path(unreturned)}"
+            warnings.append(ActivityWarning("file-not-returned", message))
         if reply.is_unguarded and reply.device not in self._unguarded:
             self._unguarded.add(reply.device)
             warnings.append(ActivityWarning("localhost-differs", f"{reply.device} {UNGUARDED_NOTE}"))

@@ -32,7 +32,7 @@ _CLOSERS: Final = {
     "#": "\n",
 }
 _EVALUATING: Final = {"((": "arithmetic", "$((": "arithmetic", "$[": "arithmetic", "${": "`${…}`", "#": "a comment"}
-_BEFORE_PROGRAM: Final = re.compile(r"(?s)\w+=.*|[{!]|if|then|elif|else|while|until|do|time|exec")
+_BEFORE_PROGRAM: Final = re.compile(r"(?s)\w+=.*|[{!]|if|then|elif|else|while|until|do|time|exec|\d")
 UNKNOWN: Final = "\0"
 """Stands in a word for an expansion whose value is only known when the command runs."""
 

@@ -37,9 +37,7 @@ from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, N
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    find_roots,
-)
+from meshwit.workspace.path_kinds import find_roots
 
 IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0

@@ -22,9 +22,7 @@ from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside
 
 SENT_BYTES_MAX: Final = 2 * 10**9

@@ -25,8 +25,9 @@ TOOL_STATE: Final = KnownPaths(
     "Tool state at fixed places.",
     """~/.cache, $XDG_CACHE_HOME, ~/Library/Caches, ~/.ccache, $CCACHE_DIR, ~/.cargo/.global-cache,
     ~/.cargo/.package-cache, ~/.cargo/.package-cache-mutate, ~/.config/go/telemetry, ~/.config/matplotlib,
-    ~/.matplotlib, ~/.cupy/kernel_cache, ~/.fontconfig, $HF_HOME, ~/.java/fonts, ~/.npm, $NUMBA_CACHE_DIR, ~/.nv,
-    $PYTHONPYCACHEPREFIX, $TORCH_HOME, ~/.triton, $UV_CACHE_DIR, ~/.wget-hsts, /tmp/.ses, $TMPDIR/.ses""",
+    ~/.matplotlib, ~/.cupy/kernel_cache, ~/.fontconfig, ~/.java/fonts, ~/.npm, $NUMBA_CACHE_DIR, ~/.nv,
+    $PYTHONPYCACHEPREFIX, $TORCH_HOME/hub, ~/.triton, $UV_CACHE_DIR, ~/.wget-hsts, /tmp/.ses, $TMPDIR/.ses,
+    $HF_HOME/hub, $HF_HOME/datasets, $HF_HOME/modules, $HF_HOME/xet""",
 )
 TOOL_STATE_NAMES: Final = KnownPaths(
     "Tool state in any folder.",

@@ -21,9 +21,7 @@ from typing import Final, TypeAlias
 
 from meshwit.files.text_encodings import decode_text
 from meshwit.lazy import lazy_module
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 
 _pathspec = lazy_module("pathspec")
 

@@ -15,11 +15,7 @@ import msgspec
 
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-    classify_by_names,
-    is_by_product,
-)
+from meshwit.workspace.path_kinds import PathKinds, classify_by_names, is_by_product
 from meshwit.workspace.paths import remove_tree, status_of
 
 KEPT_S: Final = 120.0

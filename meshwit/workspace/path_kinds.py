@@ -44,15 +44,19 @@ class PathKind(enum.Enum):
 
 
 class PathRoots(msgspec.Struct, frozen=True):
-    """The places that depend on a caller's variables, free of symbolic links."""
+    """The places that depend on a caller's variables, free of symbolic links.
+
+    Attributes:
+        declared: see `STATE_VARIABLE`. These are tool state even if a command names them.
+    """
 
     software: frozenset[bytes] = frozenset()
     tool_state: frozenset[bytes] = frozenset()
+    declared: frozenset[bytes] = frozenset()
 
     def move_below(self, root: bytes) -> PathRoots:
         """Return the same places in a stand-in for the caller's device."""
-        software, tool_state = (frozenset(root + path for path in paths) for paths in (self.software, self.tool_state))
-        return PathRoots(software, tool_state)
+        return PathRoots(*(frozenset(root + path for path in paths) for paths in msgspec.structs.astuple(self)))
 
 
 NO_ROOTS: Final = PathRoots()
@@ -63,13 +67,13 @@ def find_roots(variables: Mapping[str, str], python: str = "") -> PathRoots:
     python = python or shutil.which("python", path=variables.get("PATH")) or ""
     software = [*known_tools.ACTIVE_ENVIRONMENTS.expand(variables), *_list_python_folders(python)]
     declared = filter(os.path.isabs, variables.get(STATE_VARIABLE, "").split(os.pathsep))
-    tool_state = [*known_tools.TOOL_STATE.expand(variables), *map(os.fsencode, declared)]
     # A variable such as `XDG_CACHE_HOME=/tmp` must not turn a folder that holds all kinds of files into a cache.
     general = (_resolve(os.fsencode(variables.get(name) or "/tmp")) for name in ("HOME", "TMPDIR"))
     excluded = {b"/", b"/tmp", *(path for folder in general for path in (*parents(folder), folder))}
     return PathRoots(
         software=frozenset(map(_resolve, software)) - excluded,
-        tool_state=frozenset(map(_resolve, tool_state)) - excluded,
+        tool_state=frozenset(map(_resolve, known_tools.TOOL_STATE.expand(variables))) - excluded,
+        declared=frozenset(map(_resolve, map(os.fsencode, declared))) - excluded,
     )
 
 
@@ -117,7 +121,9 @@ class PathKinds:
             path = path.rpartition(b"/")[0]
         for path in reversed(unknown):
             kind = self._apply_rules(path, kind)
-            if kind is PathKind.TOOL_STATE and path in self._named:
+            if self._roots.declared and not self._roots.declared.isdisjoint((path, name_database(path))):
+                kind = PathKind.TOOL_STATE
+            elif kind is PathKind.TOOL_STATE and path in self._named:
                 kind = PathKind.DATA
             self._known[path] = kind
         return kind

@@ -13,6 +13,7 @@ import pytest
 from PIL import Image
 
 from meshwit import aio
+from meshwit.client import session
 from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import scene_with, write_image
@@ -167,6 +168,8 @@ def test_blender_crash_fails_only_its_frame(blend, tmp_path, monkeypatch):
 @pytest.mark.long
 def test_render_from_python_thread(blend, capsys, monkeypatch):
     monkeypatch.setenv("MESHWIT_HOME", str(blend.parent / "no"))
-    output = asyncio.run(aio.render(blend, "--frames", "1"))
+    with session.Session() as own:  # the shared one may have started in an earlier test, without Blender
+        monkeypatch.setattr(session, "_shared", own)
+        output = asyncio.run(aio.render(blend, "--frames", "1"))
     assert Path(output.splitlines()[0]).is_file() and "rendering on" in output
     assert capsys.readouterr().out == ""

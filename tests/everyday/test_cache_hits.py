@@ -78,6 +78,19 @@ print((folder / "model").read_text())
     assert shell("head -1 ~/.cache/hub/last").stdout == "mine\n"
 
 
+def test_a_database_and_a_new_model_in_a_cache_folder_are_inputs(shell):
+    (shell.folder / "script").write_text("""
+import pathlib, sqlite3
+folder = pathlib.Path.home() / ".cache/models"
+(folder / "lock").write_text("taken")
+print(max(folder.glob("*.bin")).read_text(), *sqlite3.connect(folder / "index").execute("pragma user_version"))
+""")
+    change = """python -c "import sqlite3; sqlite3.connect('$m/index').execute('pragma user_version = %d')" """
+    setup = f"m=~/.cache/models; mkdir -p $m; touch $m/{{lock,1.bin}}; {change % 1}"
+    hits, messages = run_cached(shell, "python script", setup, ":", change % 2, "touch $m/2.bin")
+    assert hits == [False, True, False, False], messages
+
+
 def test_an_edit_counts_for_a_tool_that_only_examines_known_sources(shell):
     (shell.folder / "script").write_text("import os; print(os.path.getmtime('in') > 5 and open('in').read())")
     edits = "echo 1 > in; touch -d @1 in", "touch -d @2 in", "echo 2 > in"

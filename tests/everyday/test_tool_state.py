@@ -79,7 +79,7 @@ list(meshwit.Executor(requires="not home").map(use, range(1, 7)))
 from library import database
 print(*database.execute("pragma integrity_check").fetchone(), *database.execute("select n from uses"))
 """)
-    assert shell("python main.py; cat *.out").stdout == "ok (0,)\n0123456"
+    assert shell("python main.py && cat *.out").stdout == "ok (0,)\n0123456"
 
 
 def test_calls_with_onnxruntime_run_on_another_device(shell):
@@ -105,6 +105,7 @@ def trial(_):
     time.sleep(1)
     {step}
 trial(0)
+kept.clear()
 executor = meshwit.Executor()
 executor.options(requires="not home").submit(int).result()
 list(executor.map(trial, range(12)))

@@ -44,15 +44,16 @@ def test_what_a_command_names_is_data():
     kinds = kinds_of(named=[b".", b"/u", b"/u/.cache/out", b".c/in/*.txt"])
     assert all(map(kinds.is_data, (b"/u/.cache/out/a", b".c/in/a.txt")))
     assert all(map(kinds.is_tool_state, (b"/u/.cache/other", b".c/a", b"/u/.cache/out/__pycache__")))
+    assert PathKinds(b"/w", PathRoots(declared=frozenset({b"/w/log"})), [b"log"]).is_tool_state(b"log")
     assert kinds_of(b"/u/.cache/job").is_data(b"a")
     assert kinds_of(changed={b".new/CACHEDIR.TAG"}).is_tool_state(b".new/a")
 
 
 def test_roots_follow_variables_and_links(tmp_path):
     (tmp_path / ".cache").symlink_to("/large/cache")
-    variables = {"HOME": str(tmp_path), "HF_HOME": "/models", "TORCH_HOME": str(tmp_path), "XDG_CACHE_HOME": "/tmp"}
+    variables = {"HOME": str(tmp_path), "HF_HOME": "/models", "CCACHE_DIR": str(tmp_path), "XDG_CACHE_HOME": "/tmp"}
     roots = find_roots(variables | {"VIRTUAL_ENV": "/env", "PATH": ""})
-    assert roots.software == {b"/env"} and roots.tool_state >= {b"/large/cache", b"/models"}
+    assert roots.software == {b"/env"} and roots.tool_state >= {b"/large/cache", b"/models/hub"}
     assert roots.tool_state.isdisjoint({b"/tmp", bytes(tmp_path)})
 
 

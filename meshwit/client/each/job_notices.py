@@ -12,7 +12,6 @@ from meshwit.programs.run_preparation import PreparedRun
 from meshwit.programs.settlement import Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.commits.undo import KEPT_DAYS
-from meshwit.workspace.paths import display_path
 
 _SIDE_BY_SIDE: Final = "; --in-place runs them side by side, if they share no files"
 
@@ -93,10 +92,6 @@ class JobNotices:
     def summarize(self) -> list[str]:
         """The lines before the last one of a job."""
         lines, destination = list(self._streams.borrowed.lines()), self._settlement.destination
-        if unreturned := self._settlement.borrowed.unreturned:
-            lines.append(
-                f"lenders return only the job's folder, so their runs did not write {display_path(unreturned)}"
-            )
         start = self._settlement.policy.start
         is_confined = self._has_others and start.place is not RunPlace.ANYWHERE
         if waste := self._settlement.waste.summarize(is_confined=is_confined):

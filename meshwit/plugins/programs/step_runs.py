@@ -22,9 +22,7 @@ from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.file_view.availability import ViewTerms, is_wanted
 from meshwit.workspace.folder_listing import Audience
-from meshwit.workspace.path_kinds import (
-    find_roots,
-)
+from meshwit.workspace.path_kinds import find_roots
 
 
 class RunEnd(enum.Enum):

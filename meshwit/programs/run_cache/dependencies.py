@@ -21,11 +21,7 @@ from meshwit.workspace.entries import EntryKind, PathEntry
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
 from meshwit.workspace.input_trace import FirstWrite, TracedPath
 from meshwit.workspace.observations import MAY_READ, FileStatus, ListingUse
-from meshwit.workspace.path_kinds import (
-    PathKind,
-    PathKinds,
-    name_database,
-)
+from meshwit.workspace.path_kinds import PathKind, PathKinds, name_database
 from meshwit.workspace.paths import display_path, is_bytecode, parents
 
 HASHED_BYTES_PER_S: Final = 500 * 10**6
@@ -102,16 +98,20 @@ class RunDependencies:
         return known_tools.PYTHONS.matches(posixpath.basename(self._trace.programs[program].executable))
 
     def _drop_tool_state(self, changed: set[bytes]) -> set[bytes]:
-        """Tool state is an input only if the run has read it and left it alone. Returns the folders that it changed."""
-        written = changed | {path for path, seen in self._paths.items() if seen.write}
-        databases = {name_database(path) for path in written if self._kinds.is_tool_state(path)}
-        folders = {parent for path in databases for parent in parents(path) if self._kinds.is_tool_state(parent)}
+        """Tool state that the run has changed is no input. Returns the folders whose other names are none either.
+
+        Those are the folders that it has written to, as with a log, unless it also took an input from there.
+        """
+        written = changed.union(map(self._observed.lengthen, self._observed.omitted))
+        above = {parent for path in written for parent in parents(path)}
+        others = {path: seen for path, seen in self._paths.items() if written.isdisjoint((path, name_database(path)))}
+        sources = {parent for path, seen in others.items() if seen.is_read and seen.status for parent in parents(path)}
+        folders = set(filter(self._kinds.is_tool_state, written.union(map(posixpath.dirname, written)))) - sources
         for path, seen in list(self._paths.items()):
-            kind = self._kinds.classify(path)
-            is_changed = path in folders or name_database(path) in databases
-            is_beside_change = not seen.is_read and (posixpath.dirname(path) in folders or is_bytecode(path))
-            is_dropped = kind is PathKind.TOOL_STATE and path not in self._changes and (is_changed or is_beside_change)
-            if kind is PathKind.DEVICE or path in changed or (is_dropped and not (seen.status and seen.status.target)):
+            kind, is_link = self._kinds.classify(path), seen.status and seen.status.target
+            is_beside = not (seen.is_read and seen.status) and (posixpath.dirname(path) in folders or is_bytecode(path))
+            is_dropped = (path not in others or path in above or is_beside) and not (is_link or path in self._changes)
+            if kind is PathKind.DEVICE or path in changed or (kind is PathKind.TOOL_STATE and is_dropped):
                 del self._paths[path]
         return folders
 

@@ -26,9 +26,7 @@ from meshwit.workspace.attempt_log import CacheUse
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.input_trace import USABLE_FORMATS
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 
 DEVICE_NAME: Final = "cache"
 """The `RunReply.device` of a restored run."""

@@ -10,9 +10,7 @@ from typing import Final
 
 from meshwit.programs.run_cache.cached_runs import digest_of
 from meshwit.workspace.file_view.queries import FolderNames, join_path
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import is_bytecode
 
 _MODULE: Final = re.compile(rb".*\.(py|pyc|so|pth|dist-info|egg|egg-info|egg-link)", re.S | re.I)

@@ -26,9 +26,7 @@ from meshwit.workspace.observations import (
     ObservedListing,
     TaskObservations,
 )
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path
 
 _OF_SYSTEM: Final = tuple(folder + b"/" for folder in SYSTEM_FOLDERS)

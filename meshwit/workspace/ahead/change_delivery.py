@@ -33,9 +33,7 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
-from meshwit.workspace.path_kinds import (
-    is_setting,
-)
+from meshwit.workspace.path_kinds import is_setting
 from meshwit.workspace.paths import display_path, have_same_start, is_bytecode, listed_spelling, parents, status_of
 
 _EXPORT_BATCH: Final = 256

@@ -25,14 +25,10 @@ def select_judged(changes: Entries) -> Entries:
 
 
 class BorrowedRuns:
-    """Those of one job.
-
-    Attributes:
-        unreturned: a setting or a temporary file that the members' runs have changed, and a lender's have not.
-    """
+    """Those of one job."""
 
     def __init__(self) -> None:
-        self.unreturned = b""
+        self._has_reported = False
         self._appended: set[bytes] = set()
         self._appended_types: set[bytes] = set()
         self._by_product = self._outside = b""
@@ -50,6 +46,12 @@ class BorrowedRuns:
                 self._appended_types.add(_find_type(path))
                 self._appended.update([path] if path in attempt.append_only else ())
 
+    def take_unreturned(self) -> bytes:
+        """Return a setting or a temporary file that the members' runs change, but only once."""
+        path = b"" if self._has_reported else self._by_product
+        self._has_reported |= bool(path)
+        return path
+
     def adapt(self, attempt: Attempt, list_headless: Callable[[Entries], Container[bytes]]) -> Attempt | Discard:
         """Return a lender's attempt with its appends marked as such, unless it cannot count.
 
@@ -62,7 +64,6 @@ class BorrowedRuns:
         if unchecked := self._find_unchecked(attempt):
             detail = f"returned {display_path(unchecked)} from a lender in a way that cannot be checked"
             return Discard(DiscardReason.UNUSABLE, detail, [unchecked])
-        self.unreturned = self._by_product
         # In a copy, appending to an absent or empty file looks like writing it.
         logs = {path: attempt.changes[path] for path in self._appended & attempt.changes.keys()}
         begun = {

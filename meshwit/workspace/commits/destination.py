@@ -25,9 +25,7 @@ from meshwit.workspace.commits.journal import FolderJournal, note_job_log
 from meshwit.workspace.commits.outdated_inputs import JobChanges, check_inputs, find_version
 from meshwit.workspace.commits.tool_state import find_contested, select_tool_state
 from meshwit.workspace.commits.transaction_plan import TransactionPlan
-from meshwit.workspace.commits.transactions import (
-    Transaction,
-)
+from meshwit.workspace.commits.transactions import Transaction
 from meshwit.workspace.commits.validation import (
     Approval,
     Attempt,

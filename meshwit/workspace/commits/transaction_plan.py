@@ -26,25 +26,10 @@ from meshwit.workspace.commits.transactions import (
     Transaction,
     free_names,
 )
-from meshwit.workspace.commits.validation import (
-    Attempt,
-    CurrentPath,
-    FileAction,
-)
-from meshwit.workspace.entries import (
-    ABSENT_ENTRY,
-    Entries,
-    EntryKind,
-    PathEntry,
-    describe_status,
-    open_content,
-)
+from meshwit.workspace.commits.validation import Attempt, CurrentPath, FileAction
+from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status, open_content
 from meshwit.workspace.folder_listing import staging_name
-from meshwit.workspace.paths import (
-    display_path,
-    parents,
-    status_of,
-)
+from meshwit.workspace.paths import display_path, parents, status_of
 
 
 class StagedFile(NamedTuple):

@@ -18,10 +18,7 @@ from typing import Final, NamedTuple
 
 from meshwit.workspace.entries import ABSENT_ENTRY, Content, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.observations import KnownUses, TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-    is_setting,
-)
+from meshwit.workspace.path_kinds import PathKinds, is_setting
 from meshwit.workspace.paths import display_path, is_bytecode, link_destination, parents
 
 

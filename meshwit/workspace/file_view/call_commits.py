@@ -22,10 +22,7 @@ from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.queries import CommitChanges, ViewFaultError
 from meshwit.workspace.observations import Observation, TaskObservations, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-    PathRoots,
-)
+from meshwit.workspace.path_kinds import PathKinds, PathRoots
 from meshwit.workspace.paths import display_path, parents, status_of
 
 LOCK_S: Final = 10.0

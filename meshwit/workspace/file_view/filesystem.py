@@ -39,9 +39,7 @@ from meshwit.workspace.observations import (
     Dependence,
     ViewFaultKind,
 )
-from meshwit.workspace.path_kinds import (
-    PathKind,
-)
+from meshwit.workspace.path_kinds import PathKind
 from meshwit.workspace.paths import display_path, is_bytecode, is_shared_library
 
 ENTRY_S: Final = 1
@@ -265,10 +263,11 @@ class ViewFilesystem:
             names = 1 if node.is_folder and node.children else status.names + node.links - 1
         if status is not None:
             inode ^= self._disks.setdefault(status.disk, len(self._disks)) << 52
+        node.inode = inode if node.is_folder else node.inode or inode
         accessed_ns = status.accessed_ns if status and not node.has_new_attributes else None
         return NodeAttributes(
             node=node.number,
-            inode=inode or 1,
+            inode=node.inode or 1,
             mode=node.mode,
             size=node.size,
             blocks=blocks,

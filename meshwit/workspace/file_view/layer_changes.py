@@ -19,10 +19,7 @@ from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.file_view.read_tracking import TaskRecord
 from meshwit.workspace.file_view.write_layer import WriteLayer
 from meshwit.workspace.observations import IS_OWN, Dependence, FileStatus, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    PathKind,
-    classify_by_names,
-)
+from meshwit.workspace.path_kinds import PathKind, classify_by_names
 from meshwit.workspace.paths import display_path
 
 HOLE_BYTES_MAX: Final = 32 * 10**6

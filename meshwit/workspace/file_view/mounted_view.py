@@ -37,13 +37,7 @@ from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
 from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.interrupted_runs import WrittenNames, make_private_folder
 from meshwit.workspace.observations import Dependence, TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    NO_ROOTS,
-    PathKind,
-    PathKinds,
-    PathRoots,
-    name_database,
-)
+from meshwit.workspace.path_kinds import NO_ROOTS, PathKind, PathKinds, PathRoots, name_database
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
 
 SOFTWARE_CURRENT_S: Final = 30.0

@@ -32,6 +32,7 @@ class ViewNode:
         is_mounted: a path of this device is mounted on it, or below it.
         is_retired: its name now stands for another node, which the kernel may not know yet.
         has_new_attributes: its mode or time was set.
+        inode: the number that programs were shown. SQLite refuses to write once it has changed.
         links: its names in the layer.
         read_blocks: the blocks that the kernel has asked for.
     """
@@ -44,6 +45,7 @@ class ViewNode:
         "disk",
         "handles",
         "has_new_attributes",
+        "inode",
         "is_mounted",
         "is_retired",
         "is_software",
@@ -74,7 +76,7 @@ class ViewNode:
         self.content: PrivateContent | None = None
         self.is_system = self.is_software = self.is_mounted = self.is_retired = self.has_new_attributes = False
         self.lookups = self.handles = self.writers = self.appenders = 0
-        self.links = 1
+        self.links, self.inode = 1, 0
         self.read_blocks: set[int] = set()
 
     @property

@@ -8,9 +8,7 @@ import msgspec
 
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    PathRoots,
-)
+from meshwit.workspace.path_kinds import PathRoots
 
 BLOCK_BYTES: Final = 128 * 1024
 """The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""

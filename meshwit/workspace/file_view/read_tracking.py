@@ -32,11 +32,7 @@ from meshwit.workspace.observations import (
     ViewFault,
     ViewFaultKind,
 )
-from meshwit.workspace.path_kinds import (
-    PathKind,
-    PathKinds,
-    PathRoots,
-)
+from meshwit.workspace.path_kinds import PathKind, PathKinds, PathRoots
 from meshwit.workspace.paths import is_bytecode, is_code
 
 POLLING_LOOKUPS: Final = 5

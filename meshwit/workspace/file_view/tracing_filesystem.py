@@ -28,18 +28,9 @@ from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
 from meshwit.workspace.file_view.queries import FolderNames, join_path
 from meshwit.workspace.file_view.write_layer import refuse
-from meshwit.workspace.input_trace import (
-    TRACE_FORMAT,
-    FirstWrite,
-    InputTrace,
-    TracedListing,
-    TracedPath,
-    TracedProgram,
-)
+from meshwit.workspace.input_trace import TRACE_FORMAT, FirstWrite, InputTrace, TracedListing, TracedPath, TracedProgram
 from meshwit.workspace.observations import FileStatus
-from meshwit.workspace.path_kinds import (
-    PathKind,
-)
+from meshwit.workspace.path_kinds import PathKind
 from meshwit.workspace.paths import display_path
 
 LOOKUPS_MAX: Final = 32

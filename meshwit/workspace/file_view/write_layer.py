@@ -23,15 +23,7 @@ from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
-from meshwit.workspace.observations import (
-    IS_OWN,
-    MAY_ENTER,
-    MAY_READ,
-    MAY_WRITE,
-    Dependence,
-    FileStatus,
-    ViewFaultKind,
-)
+from meshwit.workspace.observations import IS_OWN, MAY_ENTER, MAY_READ, MAY_WRITE, Dependence, FileStatus, ViewFaultKind
 from meshwit.workspace.paths import display_path, is_code, parents
 
 MOVED_ENTRIES_MAX: Final = 20_000
