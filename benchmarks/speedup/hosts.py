@@ -8,7 +8,9 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
+from tests.accounts import FIRST_USER
 from tests.file_view.user_hosts import Desk
 from tests.mesh.devices import Device, wait_for
 from tests.natlab import Natlab
@@ -23,8 +25,12 @@ class Hosts:
     def __init__(self, desk: Desk) -> None:
         self.desk, (self.caller, self.worker) = desk, desk.devices
         self.cores = [str(core) for core in sorted(os.sched_getaffinity(0))[:2]]
+        accounts = desk.base / "passwd"  # ssh refuses to run for a user who is not listed
+        accounts.write_text(
+            Path("/etc/passwd").read_text() + f"caller:x:{FIRST_USER}:{FIRST_USER}::{desk.home}:/bin/sh\n"
+        )
         for device, core in zip(desk.devices, self.cores, strict=True):
-            desk.configure(device)
+            desk.configure(device, replaced={"/etc/passwd": str(accounts)})
             device.prefix = ["taskset", "-c", core]
         self.caller.up("--new")
         self.caller.wait_until_up()

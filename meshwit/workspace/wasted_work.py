@@ -21,7 +21,7 @@ ITEMS_SHOWN_MAX: Final = 10
 _PATH: Final = "\0"
 _AT_HOME: Final = "--requires home starts the runs on this device"
 _IN_PLACE: Final = "`meshwit each --in-place` runs them in the folder itself"
-_AS_STATE: Final = f"if it is only a tool's cache or log, set {STATE_VARIABLE}={{full_path}}"
+_AS_STATE: Final = f"if it is a cache or log that may lose updates, set {STATE_VARIABLE}={{full_path}}"
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
     DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",

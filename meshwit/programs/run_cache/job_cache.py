@@ -91,7 +91,8 @@ class JobCache:
                 return found
             else:
                 causes.insert(0, CacheUse(miss="its output was evicted or damaged"))
-        return max(causes, key=lambda cause: cause.is_by_times, default=_NOT_STORED)
+        # An entry with other variables says least about what has changed.
+        return max(causes, key=lambda cause: (cause.is_by_times, bool(cause.path)), default=_NOT_STORED)
 
     def _find_elsewhere(self, prepared: PreparedRun, request: RunRequest) -> EntryMatch | None:
         if self._shared is None:

@@ -52,6 +52,10 @@ class EntryMatch:
                 is_replaced = not condition.is_read and self._observed.shorten(path) in self.run.reply.changes
                 if change == _SAME_CONTENT or (change == _OTHER_TIME and is_replaced):
                     by_times = by_times or replace(self._describe(path, change), is_by_times=True)
+                elif change and is_replaced and condition.status is None and not condition.output:
+                    return self._describe(
+                        path, "exists now, which the run checks; a result is stored for that case too"
+                    )
                 elif change:
                     return self._describe(path, change)
             for listing in self.run.listings:
