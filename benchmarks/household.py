@@ -19,6 +19,7 @@ import psutil
 
 from benchmarks.failover.notes import Run, runs_of
 from benchmarks.loopback import Peers
+from tests.accounts import ordinary_account
 from tests.mesh.devices import open_mesh, wait_for
 from tests.mesh.job_sites import Site
 from tests.netlab import Host, Netlab, command
@@ -74,6 +75,7 @@ class Appliance(Site):
         self.disk.mkdir()
         command("mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", str(self.disk))
         super().__init__(host, self.disk / "user", name, installed)
+        self.account = ordinary_account(folder, host.index)  # all devices write the job's notes there
         self.temporary = self.disk / "tmp"
         self.temporary.mkdir()
         self.log = folder / f"{self.title}.log"

@@ -25,12 +25,11 @@ class Hosts:
     def __init__(self, desk: Desk) -> None:
         self.desk, (self.caller, self.worker) = desk, desk.devices
         self.cores = [str(core) for core in sorted(os.sched_getaffinity(0))[:2]]
-        accounts = desk.base / "passwd"  # ssh refuses to run for a user who is not listed
-        accounts.write_text(
-            Path("/etc/passwd").read_text() + f"caller:x:{FIRST_USER}:{FIRST_USER}::{desk.home}:/bin/sh\n"
-        )
+        self._accounts = desk.base / "passwd"  # ssh and sshd refuse to run without their users
+        added = f"caller:x:{FIRST_USER}:{FIRST_USER}::{desk.home}:/bin/sh\nsshd:x:65534:65534::/run/sshd:/bin/false\n"
+        self._accounts.write_text(Path("/etc/passwd").read_text() + added)
         for device, core in zip(desk.devices, self.cores, strict=True):
-            desk.configure(device, replaced={"/etc/passwd": str(accounts)})
+            desk.configure(device, replaced={"/etc/passwd": str(self._accounts)})
             device.prefix = ["taskset", "-c", core]
         self.caller.up("--new")
         self.caller.wait_until_up()
@@ -91,15 +90,18 @@ class Hosts:
         )
         (folder / "client").write_text(
             f"User root\nIdentityFile {folder}/key\nUserKnownHostsFile {folder}/known\nConnectionAttempts 5\n"
-            f"StrictHostKeyChecking accept-new\nControlMaster auto\nControlPersist 5\nControlPath {folder}/%h\n"
+            f"StrictHostKeyChecking accept-new\nControlMaster auto\nControlPersist 20\nControlPath {folder}/%h\n"
         )
         (client := folder / "ssh").write_text(f'#!/bin/sh\nexec ssh -F {folder}/client "$@"\n')
         client.chmod(0o755)
         self.desk.give(folder)
         (folder / "home").mkdir()
         mounts = f"mount --bind {folder}/home {self.desk.home} && mount -t tmpfs none /run && mkdir /run/sshd"
-        script = f'{mounts} && exec "$(command -v sshd)" -D -f "$0"'
+        script = f'{mounts} && mount --bind {self._accounts} /etc/passwd && exec "$(command -v sshd)" -D -f "$0"'
         self._start(stack, self.worker, "unshare", "--mount", "sh", "-c", script, str(folder / "server"))
+        connect = [str(client), self.worker.host.address, "true"]
+        if self.caller.popen(connect, stderr=subprocess.DEVNULL).wait():
+            raise RuntimeError("sshd has not started")
         return f"--ssh {client} -S 1/:,1/{self.worker.host.address}"
 
 

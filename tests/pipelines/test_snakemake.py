@@ -162,7 +162,7 @@ def test_the_summary_names_devices_and_misses(desk):
     assert "1 job: 1 on d1" in first and "1 job: 1 on cache" in second
     explained = shell(re.search(r"meshwit explain \w+", third)[0]).stdout
     assert "(snakemake copy out/a) missed the cache: hidden has changed" in explained
-    jobs = [job for job in json.loads(shell("meshwit jobs --json").stdout) if "snakemake copy" in job["title"]]
+    jobs = [job for job in json.loads(shell("meshwit jobs --json").stdout)["jobs"] if "snakemake copy" in job["title"]]
     assert [sum(job["peers"].values()) for job in jobs] == [1, 1, 1]
 
 
