@@ -16,7 +16,7 @@ import pytest
 from tests.accounts import COPIES, NO_RECALL, with_copies, with_view_and_copies
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
-from tests.programs.hosts import own_devices, separate_temporary_folder
+from tests.programs.hosts import own_devices
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = """
@@ -255,7 +255,6 @@ def use(x):
 @with_copies
 def test_functions_using_other_folders_run_at_caller(three, program, text):
     """On another device the same names lead to other files, or to none."""
-    separate_temporary_folder(three[0])  # its home lies in /tmp, which the others would rightly find to be shared
     found, messages = results(
         three[0],
         program,
