@@ -61,6 +61,9 @@ class TracedPath(msgspec.Struct, omit_defaults=True):
     writer: int = 0
     creation_mode: int | None = None
     readers: set[int] = set()
+    # Only format 3 fills these. They are not used, and their names must not get another meaning.
+    time_readers: set[int] = set()
+    is_compared: bool = False
 
 
 class TracedListing(msgspec.Struct, frozen=True, array_like=True):
@@ -94,3 +97,9 @@ class InputTrace(msgspec.Struct, omit_defaults=True):
     script_runners: set[int] = set()
     has_moved_folders: bool = False
     obstacle: str = ""
+    # Only format 3 fills these. They are not used, and their names must not get another meaning.
+    device_paths: set[tuple[int, bytes]] = set()
+    launcher: int | None = None
+    started_files: set[bytes] = set()
+    sought_modules: set[bytes] = set()
+    uses_bytecode: bool = False

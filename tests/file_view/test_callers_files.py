@@ -164,7 +164,7 @@ print("rank", rank, "agrees")
 def test_explain_lists_reads_writes_and_repeats(both):
     done = both("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
     job = re.search(r"meshwit explain (\w+)", done.stderr)[1]
-    number = re.search(r"item (\d) was repeated, because it used n,", both(f"meshwit explain {job}").stdout)[1]
+    number = re.search(r"items? (\d) .* repeated, because \w+ used n,", both(f"meshwit explain {job}").stdout)[1]
     lines = json.loads(both(f"meshwit explain {job[:6]} {number} --json").stdout)["lines"]
     assert done.stdout == "4\n" and {"  read n", "  wrote n", f"  wrote {'abcd'[int(number) - 1]}"} <= set(lines)
     assert "discarded, because it used n, which changed meanwhile" in lines[0] and "counted" in " ".join(lines)

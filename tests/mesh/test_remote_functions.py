@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, NO_RECALL, with_copies, with_view_and_copies
+from tests.accounts import COPIES, NO_RECALL, pin_default_folders, with_copies, with_view_and_copies
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
-from tests.programs.hosts import own_devices
+from tests.programs.hosts import own_devices, permanent_folder
 
 PROGRAM = Path(__file__).parents[1] / "client" / "program"
 START = """
@@ -53,6 +53,15 @@ def three(mesh: list[Device], overrides: dict[str, str], monkeypatch: pytest.Mon
     """Most of these tests assert which devices took part, so the caller must not take its calls back."""
     monkeypatch.setattr(mesh[0], "variables", mesh[0].variables | NO_RECALL | overrides)
     return mesh
+
+
+@pytest.fixture
+def permanent_home(three: list[Device]) -> Iterator[None]:
+    """In the temporary folder, the other devices would rightly find that they share the caller's files."""
+    with permanent_folder() as home:
+        home.chmod(0o777)
+        three[0].variables |= pin_default_folders(three[0].user_home) | {"HOME": str(home)}
+        yield
 
 
 @pytest.fixture
@@ -253,7 +262,7 @@ def use(x):
     ],
 )
 @with_copies
-def test_functions_using_other_folders_run_at_caller(three, program, text):
+def test_functions_using_other_folders_run_at_caller(three, program, permanent_home, text):
     """On another device the same names lead to other files, or to none."""
     found, messages = results(
         three[0],

@@ -44,7 +44,7 @@ VIEW_LINES = {
 }
 REPEATED = """echo old >in; (await up $PWD.log; echo new >in) &
     seq 50000 |
-    meshwit exec --requires 'not home' %s sh -c 'cksum; %s; echo up >&2; sleep 2; echo x >>out' 2>$PWD.log"""
+    meshwit exec --requires 'not home' %s sh -c 'cksum; %s; rm in; echo up >&2; sleep 2; echo x >>out' 2>$PWD.log"""
 
 
 @pytest.fixture(scope="module")

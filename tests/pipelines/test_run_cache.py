@@ -280,7 +280,7 @@ def test_a_script_that_lists_its_own_folder_sees_new_files(desk):
         "import pathlib; open('out', 'w'); names = list(pathlib.Path().glob('*')); import encodings.cp850",
         "import glob; names = glob.glob('*.csv')",
     ]
-    commands = [f'{PYTHON} {flag} -c "{code}; print(sorted(names))"' for code in listings for flag in ("", "-I")]
+    commands = [f'{PYTHON} -B {flag} -c "{code}; print(sorted(names))"' for code in listings for flag in ("", "-I")]
     del commands[5]  # with -I, Python does not find `words`
     check_edit_shows(desk, "own-folder", commands, "touch out", "touch new.csv")
 
@@ -329,9 +329,9 @@ def test_a_run_that_builds_and_starts_a_program_is_restored(shell):
 @pytest.mark.skipif(not shutil.which("ffprobe"), reason="needs ffmpeg")
 def test_ffmpeg_depends_on_times_only_if_it_asks_for_them(shell):
     shell("ffmpeg -f lavfi -i color -frames 1 1.png")
-    probe = "ffprobe -v error -show_entries packet=pts -of csv -ts_from_file {} %d.png"
+    probe = "ffprobe -v error -show_entries packet=pts -of csv -{} 1 %d.png"
     for second in (1000, 2000):
-        done = shell(f"touch -d @{second} 1.png; each --here -k {probe} ::: 0 1")
+        done = shell(f"touch -d @{second} 1.png; each --here -k {probe} ::: start_number ts_from_file")
         assert done.stdout.split() == ["packet,0", f"packet,{second}"]
     assert "1 on cache" in done.stderr
 

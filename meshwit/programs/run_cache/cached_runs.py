@@ -94,6 +94,7 @@ class CachedRun(msgspec.Struct, frozen=True):
 
     Attributes:
         key: identifies the folder, the command and stdin.
+        sought_modules: in format 3, the names that Python has tried to import.
         is_by_content: it lacks the conditions that a run needs which is not cached by content.
         tool_state: what the run found where it changed tool state. A change is restored only if that is still there.
         omitted: see `TaskObservations`.
@@ -103,6 +104,7 @@ class CachedRun(msgspec.Struct, frozen=True):
     settings: SettingsDigest
     paths: dict[bytes, PathCondition]
     listings: list[ListingCondition]
+    sought_modules: frozenset[bytes]
     reply: RunReply
     is_by_content: bool = False
     tool_state: dict[bytes, FileStatus | None] = {}

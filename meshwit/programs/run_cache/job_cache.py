@@ -158,6 +158,7 @@ class JobCache:
                 settings=self._find_settings(request).summarize(named_variables),
                 paths=found.list_paths(),
                 listings=sorted(set(found.list_listings()), key=lambda listing: listing.path),
+                sought_modules=frozenset(),
                 is_by_content=by_content,
                 tool_state=found.tool_state,
                 omitted=reply.observations.omitted,

@@ -84,7 +84,7 @@ class EntryMatch:
             return None if is_equal else self._describe(path, "has other entries, and the run lists it")
         for name in sorted(select_modules(found) ^ listing.modules):
             entry, is_new = join_path(path, name), name not in listing.modules
-            if is_module_file(name) or (is_new and _has_modules(entry)):
+            if is_module_file(name) or name in self.run.sought_modules or (is_new and _has_modules(entry)):
                 return self._describe(entry, "is new" if is_new else "is gone")
         return None
 
