@@ -81,13 +81,14 @@ class SharedArrays:
             comes_again = known is not None and known.sample == sample
             if not (blob is not None and comes_again and self._is_current(blob, data)):
                 wanted = is_repeated or comes_again or buffer.nbytes > ALONE_BYTES_MAX
-                blob = self._put(buffer) if wanted else None
+                blob = self.put(buffer) if wanted else None
             self._known[key] = _Known(sample, blob)
             if len(self._known) > REMEMBERED_MAX:
                 self._known.popitem(last=False)
         return blob or buffer
 
-    def _put(self, buffer: memoryview) -> Blob | None:
+    def put(self, buffer: memoryview) -> Blob | None:
+        """Store a buffer as a blob, unless the disk is nearly full."""
         try:
             disk = shutil.disk_usage(self._blobs.folder)
             if disk.free - buffer.nbytes < disk.total * DISK_FREE_SHARE_MIN:

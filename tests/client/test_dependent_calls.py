@@ -55,3 +55,22 @@ def test_shutdown_can_cancel_waiting_calls():
     waiting = executor.submit(abs, Future())
     executor.shutdown(cancel_futures=True)
     assert waiting.cancelled()
+
+
+def test_map_takes_futures_among_plain_values(executor):
+    gate = Future()
+    results = executor.map(pow, [gate, 3, executor.submit(abs, -4)], [2, gate, 1])
+    gate.set_result(5)
+    assert list(results) == [25, 243, 4]
+
+
+def test_map_takes_a_future_after_many_short_calls(executor):
+    rows = [[number] for number in range(3000)] + [[1, executor.submit(abs, -2)]]
+    assert list(executor.map(sum, iter(rows))) == [*range(3000), 3]
+
+
+def test_map_raises_the_error_of_a_future_in_its_place(executor):
+    results = executor.map(str, [executor.submit(operator.truediv, 1, divisor) for divisor in (2, 0)])
+    assert next(results) == "0.5"
+    with pytest.raises(ZeroDivisionError):
+        next(results)

@@ -40,6 +40,7 @@ from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.protocol.stream_needs import ItemLabel, StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import plain_value, with_own_arrays
+from meshwit.pycall.buffer_bundles import BufferBundles
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
@@ -197,6 +198,7 @@ class CallStreams:
             warn_working_alone()
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
+        self._bundles = BufferBundles(self._blobs, self._arrays.put)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
         self._codec = installed().codec(self._blobs.wire_type())
         self._shared = SharedFunctions()
@@ -247,6 +249,9 @@ class CallStreams:
         found = [self._pack(function, packed, call, always_code=form is BY_VALUE) for call in calls]
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
+            for at, item in enumerate(found):
+                if isinstance(item, tuple) and len(item[1]) > 1:
+                    found[at] = *self._bundles.bundle(item[0], item[1]), *item[2:]
         for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
             buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
         shortcut = stream.shortcut if route is CallRoute.DIRECT and isinstance(found[0], tuple) else None
@@ -263,7 +268,7 @@ class CallStreams:
     def capture(self, series: CallSeries) -> None:
         """Take the function's globals and the caller's state now, for later calls. Raises pickling errors."""
         if callable(series.function):
-            series.packed = self._functions.packed(series.function)
+            series.packed = series.packed or self._functions.packed(series.function)
             self._stream(self._form_for(series.packed), series.needs, series.snapshot)
 
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
@@ -306,6 +311,7 @@ class CallStreams:
         sent: list[Any] = [*buffers]
         if stream.takes_blobs:
             self._arrays.share([sent])
+            call, sent = self._bundles.bundle(call, sent)
         return stream.submit_many(
             [(call, [*map(wrap_buffer, sent)])], labels=() if self.here else [ItemLabel(0, 0, "")]
         )[0]
@@ -365,6 +371,7 @@ class CallStreams:
         with self._lock:
             self._closed = True
             self._arrays.forget()
+            self._bundles.forget()
             return self._all_streams()
 
     def _check_open(self) -> None:

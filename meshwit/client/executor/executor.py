@@ -198,16 +198,7 @@ class Executor(FuturesExecutor):
         series = CallSeries(fn, self._needs)
         if not has_futures((*args, *kwargs.values())):
             return self._submit(series, [(args, kwargs)])[0]
-        try:
-            self._streams.capture(series)
-            future = self._dependent.add(
-                (args, kwargs), lambda call: self._submit(series, [call])[0], copies=callable(fn)
-            )
-        except Exception as reason:  # pickle can raise anything
-            future = Future()
-            future.set_exception(reason)
-        _finish_at_exit(self)
-        return future
+        return self._submit_later(series, (args, kwargs))
 
     def map(
         self,
@@ -226,7 +217,7 @@ class Executor(FuturesExecutor):
 
         Args:
             fn: as for `submit`.
-            iterables: the arguments; unsized ones are read by the consuming thread.
+            iterables: the arguments, which may be futures. Unsized ones are read by the consuming thread.
             timeout: seconds to wait for any one result.
             chunksize: ignored; batch size adapts to task duration.
             buffersize: a limit below `AHEAD_MAX`, as in the standard library since Python 3.14.
@@ -241,7 +232,15 @@ class Executor(FuturesExecutor):
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
             series.copies = may_change
-            return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
+            if not has_futures(calls.arguments):
+                return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
+            self._dependent.check_open()
+            return [
+                self._submit_later(series, (each, {}), [place])
+                if has_futures(each)
+                else self._submit(series, [(each, {})], [place])[0]
+                for place, each in enumerate(calls, first)
+            ]
 
         def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:
             return self._streams.call_group(series, calls, first) if timeout is None else None
@@ -290,6 +289,20 @@ class Executor(FuturesExecutor):
         return self._streams.call_pickled(call, buffers, self._needs)
 
     # --- inside --------------------------------------------------------------------------------------------------
+
+    def _submit_later(self, series: CallSeries, call: Call, places: Sequence[int] = ()) -> Future[Any]:
+        """Run a call once the futures among its arguments have their results."""
+        try:
+            self._streams.capture(series)
+            future = self._dependent.add(
+                call, lambda ready: self._submit(series, [ready], places)[0], copies=callable(series.function)
+            )
+        except Exception as reason:  # pickle can raise anything
+            future = Future()
+            future.set_exception(reason)
+        if not self.on_demand:
+            _finish_at_exit(self)
+        return future
 
     def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         if isinstance(series.function, str):
