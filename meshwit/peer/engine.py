@@ -372,7 +372,7 @@ class JobEngine:
         calling: CallerContext | None = None,
     ) -> RunningJob:
         """Lead a new stream; `leader_service.append` adds its items. Raises ValueError for an invalid requirement."""
-        settings = stream_settings(activities_in(task), needs, self._defaults(None, None))
+        settings = stream_settings(activities_in(task), needs, self._defaults(None, None), calling)
         self.services.router.heartbeats.start()
         roots = self.settings.roots if roots is None else roots
         return self.leader_service.open_stream(task, on_outcomes, settings=settings, roots=roots, calling=calling)

@@ -33,6 +33,7 @@ from meshwit.pycall.pickling.call_pickles import (
     with_short_head,
 )
 from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
+from meshwit.pycall.worker.running_task import CallWithdrawn
 from meshwit.requirements.allowed_functions import PLAIN
 
 RECORDED_BYTES_MAX: Final = 256 * 1024
@@ -77,7 +78,7 @@ class Python(Controller):
             most, copy = (ALONE_BYTES_MAX, snapshot_buffer) if context.for_program else (math.inf, bytes)
             return True, head, [context.blobs.put(part) if part.nbytes > most else copy(part) for part in results]
         except BaseException as reason:
-            if not (context.for_program or isinstance(reason, Exception)):
+            if isinstance(reason, CallWithdrawn) or not (context.for_program or isinstance(reason, Exception)):
                 raise
             head, parts = pickled_reason(reason)
             if context.for_program and not parts and len(head) <= REASON_BYTES_MAX:

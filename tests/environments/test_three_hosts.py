@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.accounts import COPIES
+from tests.accounts import COPIES, NO_RECALL
 from tests.environments.packages import FOREIGN, install, install_from_folder, layered_python, publish
 from tests.mesh.devices import label_devices, wait_for
 from tests.netlab import require_netlab
@@ -53,7 +53,7 @@ def lab(tmp_path_factory):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m", "none", lab.disk], check=True)
 
     try:
-        with own_devices(3, folder, "--slots", "2", prepare=prepare, variables=COPIES) as lab.devices:
+        with own_devices(3, folder, "--slots", "2", prepare=prepare, variables=COPIES | NO_RECALL) as lab.devices:
             lab.shell = Shell(folder / "work", lab.devices[0])
             yield lab
     finally:

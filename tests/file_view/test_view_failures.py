@@ -197,9 +197,15 @@ def test_localhost_resolves_to_caller(both):
     both.finish(server, None)
 
 
+def start_worker_process(desk):
+    """A device's first process starts slowly, so the caller might take its run back before that has begun."""
+    desk.shell("first")("each --requires 'not home' true ::: 1")
+
+
 @long
 def test_an_idle_caller_takes_back_a_run_from_a_slow_link():
     with desk_of(2, "--slots", "1") as desk:
+        start_worker_process(desk)
         slow = "tbf rate 8mbit burst 32kb latency 200ms"
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")
@@ -225,6 +231,7 @@ def test_a_busy_caller_and_a_timeout_take_nothing_back_from_a_slow_link():
 def test_lookups_behind_prefetched_blocks_count_as_waiting():
     """The other device is late, and is sent the file that the first two runs have read while it only looks up names."""
     with desk_of(2, "--slots", "1") as desk:
+        start_worker_process(desk)
         slow = "tbf rate 8mbit burst 8mb latency 200ms"
         desk.caller.host.run(["tc", "qdisc", "replace", "dev", "eth0", "root", *slow.split()])
         shell = desk.shell("work")

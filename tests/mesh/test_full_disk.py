@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.mesh.devices import Device, devices, label_devices, open_mesh, wait_for
 from tests.mesh.test_remote_functions import results
 from tests.netlab import command, require_netlab
@@ -37,6 +38,8 @@ def two(tmp_path: Path) -> Iterator[list[Device]]:
         try:
             made[1].remember_scores()
             label_devices(made)
+            for device in made:
+                device.variables |= NO_RECALL
             open_mesh(made)
             made[0].run_ok("mine", "d1")
             made[1].run_ok("mine", "d0")

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.mesh.devices import devices, label_devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
@@ -147,7 +148,7 @@ def test_notebook_matches_process_pool(tmp_path):
         wait_for(lambda: made[0].peers()["d1"]["own"] and made[1].peers()["d0"]["own"], "d1 is d0's", *made)
         notebook = made[0].popen(
             [sys.executable, "-c", RUN],
-            env=made[0].environment,
+            env=made[0].environment | NO_RECALL,
             cwd=tmp_path,
             text=True,
             stdin=subprocess.PIPE,

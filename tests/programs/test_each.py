@@ -14,7 +14,7 @@ import pytest
 from meshwit.bench.cores import usable_cores
 from meshwit.client.each.expansion.study_inputs import table_source
 from meshwit.programs.studies import grid_values
-from tests.accounts import with_copies, with_view_and_copies
+from tests.accounts import NO_RECALL, with_copies, with_view_and_copies
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import command, require_netlab
 from tests.programs.hosts import Shell, own_devices
@@ -130,6 +130,7 @@ def test_scripts_and_python_run_programs_elsewhere(elsewhere):
 @long
 @with_copies
 def test_local_only_dependencies_run_locally(elsewhere):
+    elsewhere.variables |= NO_RECALL
     done = elsewhere("echo x > ../outer; meshwit each cat ::: ../outer")
     assert done.stdout == "x\n" and "ran in place on this device: run 1 uses ../outer, outside" in done.stderr
     done = elsewhere(
@@ -192,7 +193,7 @@ def test_a_full_disk_at_home_changes_nothing(tmp_path, overrides):
 @long
 def test_killed_peers_lose_and_repeat_nothing(tmp_path):
     require_netlab()
-    with own_devices(2, tmp_path) as made:
+    with own_devices(2, tmp_path, variables=NO_RECALL) as made:
         shell = Shell(tmp_path / "work", made[0])
         line = "seq 40 | each --joblog j --resume 'echo {} >> log; sleep 0.3'"
         process, log = shell.start(line), shell.folder / "j"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES
+from tests.accounts import COPIES, NO_RECALL
 from tests.mesh.devices import label_devices
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices, separate_temporary_folder
@@ -51,7 +51,7 @@ def hosts(tmp_path_factory):
             device.variables |= {"HOME": str(home), "TMPDIR": str(temporary)}
         made[1].account.disks = {"/dev/shm": "2G"}
 
-    with own_devices(2, folder, "--slots", "1", prepare=prepare, variables=COPIES) as made:
+    with own_devices(2, folder, "--slots", "1", prepare=prepare, variables=COPIES | NO_RECALL) as made:
         yield made
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.accounts import NO_RECALL
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, own_devices
 from tests.released.releases import FOLDER, TODAY, Release, environment
@@ -21,7 +22,7 @@ def mixed(request, tmp_path_factory):
     def install(made):
         made[request.param == "worker"].variables |= environment(code)
 
-    with own_devices(2, folder, prepare=install) as made:
+    with own_devices(2, folder, prepare=install, variables=NO_RECALL) as made:
         if request.param == "caller's peer":  # it was started before the upgrade
             made[0].variables |= environment(TODAY)
         yield Shell(folder / "work", made[0]), request.param

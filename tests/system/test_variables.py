@@ -12,7 +12,7 @@ from meshwit.model.job_variables import adopt_variables, folder_variables
 from meshwit.programs.messages import RunRequest
 from meshwit.programs.run_host import RunHost, check_device
 from meshwit.programs.run_variables import adapt_variables
-from tests.accounts import COPIES
+from tests.accounts import COPIES, NO_RECALL
 from tests.netlab import require_netlab
 from tests.portability import needs_linux
 from tests.programs.hosts import Shell, own_devices
@@ -97,7 +97,7 @@ def test_command_needing_missing_locale_is_refused(tmp_path, command, variables)
 @pytest.mark.long
 def test_variables_and_locales_apply_remotely(tmp_path):
     require_netlab()
-    with own_devices(2, tmp_path, variables=COPIES) as made:
+    with own_devices(2, tmp_path, variables=COPIES | NO_RECALL) as made:
         shell = Shell(tmp_path / "work" / "job", made[0], "meshwit each --requires 'not home'")
         shell("mkdir src; echo 'rate = 7' >src/model.py; echo 9 >src/seed; echo é >word")
         code = "import os, model; print(model.rate, open(os.environ['SEED']).read().strip(), os.environ['CONF'])"

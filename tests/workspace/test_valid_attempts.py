@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.accounts import COPIES, SECOND_GROUP, with_copies, with_view_and_copies
+from tests.accounts import COPIES, NO_RECALL, SECOND_GROUP, with_copies, with_view_and_copies
 from tests.mesh.devices import wait_for
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
@@ -42,7 +42,7 @@ def make_shell(base, device=None, variables=()):
 
 @pytest.fixture
 def mesh(hosts, overrides):
-    return make_shell(Path(tempfile.mkdtemp(dir=hosts[0])), hosts[1][0], overrides)
+    return make_shell(Path(tempfile.mkdtemp(dir=hosts[0])), hosts[1][0], NO_RECALL | overrides)
 
 
 @pytest.fixture(params=["mesh", "alone, copies", "mesh, copies"])

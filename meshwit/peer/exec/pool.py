@@ -264,6 +264,11 @@ class WorkerPool:
             self._batches.report(record, record.fail(list(failures), failures.values(), -1, not record.positions))
         self._perform(effects)
 
+    @property
+    def is_starting(self) -> bool:
+        """See `PoolCore.is_starting`."""
+        return self._core.is_starting()
+
     def has_batch(self, batch_id: int) -> bool:
         """True if the batch is not finished."""
         return batch_id in self._batches
@@ -373,7 +378,7 @@ class WorkerPool:
 
     def _has_begun(self, slot: int) -> bool:
         run, worker = self._core.running(slot), self._crew.workers[slot]
-        return run is not None and worker is not None and worker.progress().serial == run.serial
+        return run is not None and run.stop > 0 and worker is not None and worker.progress().serial == run.serial
 
     # Messages of worker processes
 

@@ -128,6 +128,10 @@ class PoolCore:
         """True if the worker process of a slot is ready and has no work."""
         return self._slots[slot_index].is_idle
 
+    def is_starting(self) -> bool:
+        """Return whether a worker process is not ready yet, or still loads a run that it has given back."""
+        return any(slot.state is SlotState.STARTING or (slot.running and not slot.running.stop) for slot in self._slots)
+
     def is_dismissed(self, slot_index: int) -> bool:
         """True if the worker process of a slot is being killed because nobody needs its task."""
         return self._slots[slot_index].blameless

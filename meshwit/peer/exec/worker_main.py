@@ -23,7 +23,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any, Final
@@ -58,7 +58,7 @@ from meshwit.peer.exec.messages import (
 from meshwit.peer.exec.process_start import FORK_SERVER
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of
-from meshwit.pycall.worker.running_task import RunningTask
+from meshwit.pycall.worker.running_task import CallWithdrawn, RunningTask
 from meshwit.system import SYSTEM
 
 FLUSH_NS: Final = 5_000_000
@@ -115,6 +115,7 @@ class _RunState:
         "failures",
         "files",
         "inline",
+        "is_loading",
         "outputs",
         "position",
         "run",
@@ -130,6 +131,7 @@ class _RunState:
         self.inline = inline
         self.stop = run.count  # lowered by a recall
         self.position = -1
+        self.is_loading = False  # its first task has not begun, although `position` is 0
         self.sent = 0
         self.values: list[Any] = []
         self.seconds = array.array("f")
@@ -164,10 +166,12 @@ class WorkerRuntime:
         self._prepared = False
         self._taking = threading.Lock()  # one flush at a time
         self._writing = threading.Lock()
+        self._beginning = threading.Lock()  # a call that is being loaded either begins or is withdrawn
 
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
         RunningTask.abandon = self._abandon
+        RunningTask.loading = self._loading
         ImportClock(self._page.cells).install()
         threading.Thread(target=self._read, name="meshwit-pipe", daemon=True).start()
         versions = {"python": platform.python_version(), "msgspec": msgspec.__version__}
@@ -228,24 +232,49 @@ class WorkerRuntime:
             return  # already finished, and its last results are on their way
         # The task loop writes `position`, then reads `stop`; here `stop` is written, then `position` read: in any
         # order of the two, no position from `stop` on is started. (One below may be skipped; the last results show it.)
-        while True:
-            stop = state.stop = min(state.run.count, state.position + 1)
-            if state.position < stop:
-                break
-        self._send(Recalled(serial, stop))
+        with self._beginning:
+            if state.is_loading:
+                state.stop = 0
+            else:
+                while True:
+                    state.stop = min(state.run.count, state.position + 1)
+                    if state.position < state.stop:
+                        break
+        self._send(Recalled(serial, state.stop))
 
     def _abandon(self, error: BaseException) -> None:
         """See `RunningTask.abandon`. The pool takes back the rest of the run."""
         state = self._current
         assert state is not None
+        with self._beginning:
+            state.is_loading = False
         state.failures[state.position] = failure_of("raised", error)
-        state.values.append(None)
-        state.seconds.append(0.0)
+        if state.stop:
+            state.values.append(None)
+            state.seconds.append(0.0)
         self._page.cells[progress_page.SERIAL] = 0
         self._flush(state, finished=True)
         end_process_group()
 
     # The main thread
+
+    def _loading(self) -> contextlib.AbstractContextManager[None]:
+        """See `RunningTask.loading`. Only a run's first task can be withdrawn, so the others cost no lock."""
+        state = self._current
+        if state is None or state.position or not RunningTask.may_withdraw:
+            return contextlib.nullcontext()
+        return self._allow_withdrawal(state)
+
+    @contextlib.contextmanager
+    def _allow_withdrawal(self, state: _RunState) -> Iterator[None]:
+        state.is_loading = True
+        try:
+            yield
+        finally:
+            with self._beginning:
+                state.is_loading = False
+                if not state.stop:
+                    raise CallWithdrawn
 
     def _prepare(self, prepare: PrepareTask, inline: memoryview) -> None:
         cells = self._page.cells
@@ -323,6 +352,8 @@ class WorkerRuntime:
             try:
                 value = function(items[position])
             except BaseException as error:
+                if self._is_withdrawn(state):  # wrappers may have replaced `CallWithdrawn`
+                    break
                 state.failures[position] = failure_of("raised", error)
                 value = None
             items[position] = None
@@ -341,6 +372,10 @@ class WorkerRuntime:
             if now - flushed >= flush_ns and position + 1 < state.stop:  # the last result goes with the end of the run
                 self._flush(state)
                 flushed = now = clock()
+
+    def _is_withdrawn(self, state: _RunState) -> bool:
+        with self._beginning:  # during a recall, `stop` can be 0 for a moment
+            return not state.stop
 
     def _flush(self, state: _RunState, finished: bool = False) -> None:
         """Send the results finished since the last flush. Called from both threads."""

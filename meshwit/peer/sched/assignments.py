@@ -46,6 +46,9 @@ class Reason(IntEnum):
     ELSEWHERE = 11
     REPEATED = 12
     REQUEUED = 13
+    HOME = 14
+    RECALLED = 15
+    TRIAL = 16
 
 
 class GivenBatch:
@@ -57,6 +60,7 @@ class GivenBatch:
         since: start of its present item: the start of the batch, then each report; NaN before the start.
         asked: it was asked back, and the peer returned none of it.
         ready_at: expected arrival of its data, if that must be moved.
+        recalled_by: the idle peer that gets it if it turns out not to have begun.
         twin: for a duplicate, the number of the original batch, and the other way round; -1 for none.
     """
 
@@ -69,6 +73,7 @@ class GivenBatch:
         "number",
         "owner",
         "ready_at",
+        "recalled_by",
         "since",
         "started_at",
         "twin",
@@ -85,6 +90,7 @@ class GivenBatch:
         self.started_at = self.since = float("nan")
         self.asked = False
         self.ready_at = _EVER
+        self.recalled_by: Holder | None = None
         self.twin = -1
 
     @property
@@ -101,18 +107,27 @@ class Holder:
         queue: waiting batches by number, in order.
         frozen: it has been silent too long, and gets nothing.
         path: the link to it; None at the leader's site.
+        first_given_at, last_given_at: when it got its first and its latest batch.
+        result_at: when its latest result arrived.
+        is_starting: since then, it has returned a batch that it could not begin.
+        is_on_trial: since then, it has got an item only to measure its speed again.
     """
 
     __slots__ = (
+        "first_given_at",
         "free_at",
         "frozen",
         "heard_at",
         "index",
+        "is_on_trial",
+        "is_starting",
+        "last_given_at",
         "path",
         "peer",
         "queue",
         "rate",
         "reported",
+        "result_at",
         "running",
         "running_when_frozen",
         "slots",
@@ -131,6 +146,14 @@ class Holder:
         self.reported = False
         self.heard_at = now
         self.free_at: list[float] | None = None
+        self.first_given_at, self.last_given_at = float("inf"), now
+        self.result_at = _EVER
+        self.is_starting = self.is_on_trial = False
+
+    @property
+    def idle_slots(self) -> int:
+        """The number of slots for which it has no batch."""
+        return 0 if self.frozen else max(0, self.slots - len(self.running) - len(self.queue))
 
     def batches(self) -> list[GivenBatch]:
         """All its batches."""
@@ -204,6 +227,7 @@ class StepAssignments:
         if not owner.batches():
             owner.heard_at = now
         owner.queue[number] = batch
+        owner.first_given_at, owner.last_given_at = min(owner.first_given_at, now), now
         owner.free_at = None
         if reason is Reason.DUPLICATE:
             for item in items:

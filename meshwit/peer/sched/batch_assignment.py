@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from meshwit.peer.sched.assignments import GivenBatch, Holder, Reason, StepAssignments
+from meshwit.peer.sched.assignments import GivenBatch, Holder, ItemState, Reason, StepAssignments
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.effects import Assign, Effect
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.locality_choice import LocalityChoice
+from meshwit.peer.sched.start_costs import StartCosts
 from meshwit.peer.sched.stragglers import Stragglers
 
 _RETURNS_MAX: Final = 3
@@ -23,6 +24,7 @@ _LOOKS_PER_TASK: Final = 10
 _RUNS_S_MAX: Final = 5.0
 """Overdue tasks are checked less often, up to this interval."""
 _LOOK_S_MIN: Final = 0.002
+_SECOND_ASSIGNMENTS: Final = Reason.ELSEWHERE, Reason.REQUEUED, Reason.RECALLED
 
 
 class BatchAssignment:
@@ -30,6 +32,7 @@ class BatchAssignment:
 
     Attributes:
         next_look: deadline for the next scan of all peers; infinite if none has capacity.
+        start_costs: set for a caller's stream.
     """
 
     def __init__(
@@ -43,6 +46,26 @@ class BatchAssignment:
         self._returns: dict[int, int] = {}
         self._looked_at = float("-inf")
         self.next_look = float("inf")
+        self.start_costs: StartCosts | None = None
+
+    def start_trials(self, now: float) -> list[Effect]:
+        """Give an item to each idle peer whose speed should be measured again."""
+        effects: list[Effect] = []
+        for holder in self.start_costs.list_trials(now) if self.start_costs else ():
+            holder.is_on_trial = True
+            effects.append(self._pin_next(holder, Reason.TRIAL, now))
+        return effects
+
+    def pass_on_recalled(self, batch: GivenBatch, now: float) -> list[Effect]:
+        """Give a batch that came back unbegun to the peer that has recalled it, before its owner could get it again."""
+        batch.owner.is_starting = True
+        pending, taker = self._forecast.pending, batch.recalled_by
+        items = [item for item in batch.items if self._assignments.states[item] == ItemState.PENDING]
+        if not items or taker is None or taker not in self._forecast.working():
+            return []
+        for item in items:
+            pending.remove(item)
+        return [self.give(taker, items, pending.work_of(items), Reason.RECALLED, now)]
 
     def record_returned(self, items: Sequence[int]) -> None:
         """Note items that a peer returned on request."""
@@ -80,6 +103,8 @@ class BatchAssignment:
         if not forecast.pending.count and (not self._assignments.batches or self._stragglers.idle):
             return []
         effects: list[Effect] = []
+        while self.start_costs and (home := self.start_costs.choose_home(now)):
+            effects.append(self._pin_next(home, Reason.HOME, now))
         holders = sorted(
             (each for each in forecast.working() if placement.has_room(each)), key=lambda each: each.rate.median_s
         )
@@ -104,7 +129,8 @@ class BatchAssignment:
         if not forecast.pending.count and self._stragglers.idle:
             return effects
         open_holders = [each for each in holders if placement.has_room(each)]
-        effects += self._stragglers.look(open_holders, now)
+        recalls = self.start_costs.recall(open_holders, now) if self.start_costs else []
+        effects += recalls or self._stragglers.look([each for each in open_holders if not each.is_starting], now)
         if open_holders or self._stragglers.pairs:
             expected = forecast.pace_s(holders[0]) * mean_work if holders else 0.0
             runs = min(
@@ -116,7 +142,7 @@ class BatchAssignment:
 
     def give(self, holder: Holder, items: Sequence[int], work: float, reason: Reason, now: float) -> Assign:
         """Assign these items to a peer, as a batch; they are no longer pending."""
-        if self._assignments.primary_of(items[0]) >= 0 and reason not in (Reason.ELSEWHERE, Reason.REQUEUED):
+        if self._assignments.primary_of(items[0]) >= 0 and reason not in _SECOND_ASSIGNMENTS:
             reason = Reason.AGAIN
         batch = self.book(holder, items, work, reason, now)
         if self._near is not None:
@@ -128,6 +154,13 @@ class BatchAssignment:
         """Record a batch in the assignments, without an effect."""
         expected_s = work * self._forecast.pace_s(holder) if self._forecast.rates.measured else float("nan")
         return self._assignments.give(holder, items, work, reason, expected_s, now)
+
+    def _pin_next(self, holder: Holder, reason: Reason, now: float) -> Assign:
+        """Assign one item against the forecast, which therefore must not take it back."""
+        pending = self._forecast.pending
+        given = self.give(holder, *pending.take(pending.head, 1, 1), reason, now)
+        self._assignments.batches[given.batch].asked = True
+        return given
 
     def _next(self, holder: Holder, now: float) -> Assign | None:
         found = self._choice.choose(holder, now)

@@ -35,6 +35,7 @@ from meshwit.peer.sched.item_reports import ItemReports
 from meshwit.peer.sched.locality_choice import LocalityChoice, take_local_batches
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import ObservedPace, RateModel, RatePrior
+from meshwit.peer.sched.start_costs import StartCosts
 from meshwit.peer.sched.stragglers import Stragglers
 
 if TYPE_CHECKING:
@@ -63,6 +64,9 @@ _WORDS: Final = {
     Reason.REPEATED: "a lender had it, and its result is verified or replaced here",
     Reason.REQUEUED: "a person requeued it",
     Reason.ADOPTED: "it already had the item when this leader took over",
+    Reason.HOME: "the caller's device had a free slot, and no other peer was clearly faster",
+    Reason.RECALLED: "it was idle, and the item had still not begun on its first peer",
+    Reason.TRIAL: "it had been idle, and its speed is measured again",
 }
 
 
@@ -158,6 +162,10 @@ class GridScheduler:
         """Treat the items as having side effects from now on."""
         self._stragglers.has_side_effects = True
 
+    def count_start_costs(self, home: PeerId) -> None:
+        """Apply the rules of `start_costs`, for a stream whose caller is on this device."""
+        self._assignment.start_costs = StartCosts(self._forecast, self.assignments, home)
+
     def expect_silence(self, seconds: float) -> None:
         """Allow for workers that send nothing for this long."""
         self._stragglers.expect_silence(seconds)
@@ -184,6 +192,8 @@ class GridScheduler:
         """Add items; they need estimates exactly if the first ones had them. Raises ValueError otherwise."""
         if (works is None) != (self._works is None) and self._count:
             raise ValueError("either all items of a step have estimates of their work, or none")
+        if self._assignment.start_costs and not self.assignments.unsettled:
+            self._assignment.start_costs.note_drained(now)
         start = self._count
         self._count += count
         self.assignments.extend(count)
@@ -194,7 +204,7 @@ class GridScheduler:
             self._works = more if self._works is None else np.concatenate((self._works, more))
             self._pending = self._forecast.pending = Pending(self._works, self._count, self.assignments.free())
         self._stragglers.total_work += float(count) if works is None else float(sum(works))
-        return self._scan_all_peers(now)
+        return self._assignment.start_trials(now) + self._scan_all_peers(now)
 
     def close(self, now: float) -> list[Effect]:
         """End the input: no more items will come."""
@@ -295,6 +305,9 @@ class GridScheduler:
             taken = [seconds[index[item]] for item in fresh]
         if fresh:
             self._stragglers.longest_s = max(self._stragglers.longest_s, max(taken, default=0.0))
+            holder.result_at, holder.is_starting = now, False
+            if self._assignment.start_costs:
+                self._assignment.start_costs.note_results(holder, taken)
             self._rates.observe(holder.rate, taken, self._pending.works_of(fresh))
         return effects + self._effects_after_report(holder, now)
 
@@ -411,12 +424,14 @@ class GridScheduler:
             return []
         self._note_activity(holder, now)
         before = {batch: batch.left for batch in holder.batches() if batch.asked}
+        recalled = [batch for batch in holder.batches() if batch.recalled_by and batch.items[0] in items]
         self._reports.put_back(holder, items, now)
         self._assignment.record_returned(items)
         for batch, left in before.items():
             self._stragglers.asked.discard(batch.number)
             batch.asked = batch.left == left
-        return self._scan_all_peers(now)
+        effects = [effect for batch in recalled for effect in self._assignment.pass_on_recalled(batch, now)]
+        return effects + self._scan_all_peers(now)
 
     def set_aside(self, items: Sequence[int], now: float) -> list[Effect]:
         """Give up items, wherever they are: they do not run again, and no result of them is accepted."""

@@ -133,9 +133,13 @@ class PeerRate:
         else:
             self.count, self.mean = self.down_count, self.down_sum / self.down_count
         self.precision = min(self.precision, _DOUBTED)
+        self.reset_cusum()
+        return True
+
+    def reset_cusum(self) -> None:
+        """Forget the deviations so far."""
         self.up = self.down = 0.0
         self.up_count = self.up_sum = self.down_count = self.down_sum = 0.0
-        return True
 
 
 class RateModel:
@@ -194,6 +198,17 @@ class RateModel:
         else:
             self._place(rate)
         self._learn_factor(sum(seconds), (count if works is None else sum(works)) * rate.median_s)
+
+    def forget_samples(self, rate: PeerRate) -> None:
+        """Judge a peer by its further tasks alone. The next `observe` updates all estimates."""
+        rate.count = rate.mean = 0.0
+        rate.reset_cusum()
+        self._gauged_at = 0
+        self._seconds = self._median_seconds = 0.0
+
+    def error_of(self, rate: PeerRate) -> float:
+        """Return the standard error of the logarithm of a peer's pace."""
+        return 1 / math.sqrt(rate.precision + rate.count / self.sigma**2)
 
     def pace_s(self, rate: PeerRate) -> float:
         """Expected seconds per unit of work on one slot of the peer."""

@@ -51,6 +51,7 @@ from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.output_streaming import EarlyOutputs
+from meshwit.peer.worker.slot_reservations import SlotReservations
 from meshwit.peer.worker.step_admission import StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.task_host import TaskHost
@@ -128,6 +129,7 @@ class WorkerService:
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
         self.pools = PoolSet(pool)
+        self.reservations = SlotReservations()
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
@@ -216,14 +218,12 @@ class WorkerService:
             return False, False
         return leader == self._me, self._is_own(leader)
 
-    def has_idle_slot_for(self, leader: PeerId, step: int) -> bool:
-        """Whether this device hosts a leader's step, and could start another of its tasks at once."""
+    def count_idle_slots(self, leader: PeerId, step: int) -> int:
+        """Return how many more tasks of a leader's step this device could start at once."""
         hosted, pool = self.host.find(leader, step), self.pools.shared
         if hosted is None or hosted.granted <= 0 or not isinstance(pool, WorkerPool):
-            return False
-        if hosted.tasks_per_slot > 1:  # its tasks run outside the shared pool
-            return pool.free_slots > len(hosted.running)
-        return pool.free_slots > 0
+            return 0
+        return max(0, min(pool.free_slots, self.host.free_slots) - len(hosted.queue))
 
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
         """Whether the tasks of a caller on another device see its files here."""
@@ -590,6 +590,7 @@ class WorkerService:
         numbers = effect.batch.items.numbers
         self._left[effect.number] = len(numbers)
         self._step_of[effect.number] = effect.step
+        self.reservations.note_batch()
         self._views.note_batch(effect.step, effect.number)
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
         batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)
@@ -686,7 +687,7 @@ class WorkerService:
         wanted = set(effect.items)
         for number in effect.batches if wanted else ():
             if number in self._left:
-                taken = await self.pools.pool_of(number).take_back(number, wanted)
+                taken = await self.pools.take_back(number, wanted)
                 self.host.batches.on_taken_back(number, taken)
                 self._count_ended(number, len(taken))
                 back += taken

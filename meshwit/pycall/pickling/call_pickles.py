@@ -20,6 +20,7 @@ from meshwit.pycall.pickling.by_value import CALL_BEGINS, FUNCTIONS, dumps_by_va
 from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.native_paths import loads
+from meshwit.pycall.worker.running_task import RunningTask
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -44,8 +45,9 @@ def answer_of(
 
 def run_call(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     """Unpickle a call and make it. `code` is its function, if that was pickled separately."""
-    function, arguments, named = loaded(call, buffers)
-    function = function if code is None else function_of(code)
+    with RunningTask.loading():
+        function, arguments, named = loaded(call, buffers)
+        function = function if code is None else function_of(code)
     sys.audit(CALL_BEGINS, function, arguments)
     return function(*arguments, **named)
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from meshwit.lazy import is_installed
 from meshwit.pycall.worker.import_watch import ImportWatch
+from meshwit.pycall.worker.running_task import RunningTask
 
 
 class ImportEffects:
@@ -39,7 +40,8 @@ class ImportEffects:
 
         def call(item: Any) -> Any:
             if self._are_due:
-                self._run()
+                with RunningTask.loading():
+                    self._run()
             return function(item)
 
         return call

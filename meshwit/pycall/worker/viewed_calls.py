@@ -21,6 +21,7 @@ from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker.file_guard import NEEDS_HOME, SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
+from meshwit.pycall.worker.running_task import CallWithdrawn
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
 
 _launcher = lazy_module("meshwit.system.mounting.launcher")
@@ -56,6 +57,7 @@ class ViewedCalls:
         os.close(flag)
         self._step: object = None
         self._refusal, self._began = "", time.monotonic()
+        self._was_withdrawn = False
         self._locked: set[bytes] = set()
         self._shared_folders: dict[str, int] = {}
         self._searched: set[str] = set()
@@ -81,9 +83,14 @@ class ViewedCalls:
         def call(item: Any) -> Any:
             if step != self._step:
                 self.begin(folder, step)
-            ForeignFiles.call_failed, self._began = False, time.monotonic()
+            if not self._was_withdrawn:
+                self._began = time.monotonic()
+            ForeignFiles.call_failed = self._was_withdrawn = False
             try:
                 value = function(item)
+            except CallWithdrawn:  # its imports stay, so their use of files counts for the next call
+                self._was_withdrawn = True
+                raise
             except BaseException as error:
                 is_outcome = isinstance(error, PickledError)
                 self._finish(has_raised=is_outcome, is_abandoned=not is_outcome)

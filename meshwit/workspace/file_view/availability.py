@@ -25,7 +25,7 @@ LOCAL_PATHS: Final = "paths.local"
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
 RECALL_VARIABLE: Final = "MESHWIT_FILE_VIEW_RECALL"
-"""`off` for a command leaves its runs on a device that waits for files, even if the caller's device is idle."""
+"""`off` for a command or a Python caller places its tasks by speed alone, even if the caller's device is idle."""
 TURNED_OFF: Final = f"{SWITCH_VARIABLE} is off"
 
 

@@ -79,11 +79,16 @@ class DescribeCaller(msgspec.Struct, frozen=True, tag=0):
 
 
 class ExaminePaths(msgspec.Struct, frozen=True, tag=1):
-    """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`."""
+    """Asks for the status of paths, and of all entries of `folder` unless it has more than `entries_max`.
+
+    Attributes:
+        reserves_slot: if the answer has `is_home_idle`, the task is given back, and that slot is offered to no other.
+    """
 
     paths: list[bytes]
     folder: bytes = b""
     entries_max: int = 0
+    reserves_slot: bool = False
 
 
 class ListNames(msgspec.Struct, frozen=True, tag=2):

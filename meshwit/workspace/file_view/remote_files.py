@@ -256,7 +256,9 @@ class RemoteFiles:
                 return answer
         self.stalled_s += now - began
         is_stalled = max(STALL_S, (now - self._began) / 2) < self.stalled_s < STALL_S_MAX
-        if is_stalled and self.may_give_back and self.link.is_home_idle:
+        may_return = is_stalled and self.may_give_back and self.link.is_home_idle
+        if may_return and self.link.ask(ExaminePaths([], reserves_slot=True)).is_home_idle:
+            self.may_give_back = False  # its other threads must not reserve further slots
             raise ViewFaultError(ViewFaultKind.RECALLED, "waited for files while this device was idle")
         return answer
 

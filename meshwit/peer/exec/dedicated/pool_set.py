@@ -5,7 +5,8 @@ nothing of other steps. So such a step runs each batch in a **dedicated** pool o
 the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
 
 A step in a built environment or a file view has dedicated processes too. They stay for the next step of the same
-caller, as shared ones do, because imports are slow.
+caller, as shared ones do, because imports are slow. One that is still starting ends with its step, since the caller's
+files are no longer served.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
-from collections.abc import Callable, Container, Iterable
+from collections import deque
+from collections.abc import Callable, Container, Iterable, Set
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -23,6 +25,11 @@ from meshwit.events import Lane
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool
+
+ABORTED_STARTS_MAX: Final = 2
+"""After this many steps of a caller have ended before their process had started, the next process keeps its first call.
+If lower, a program with a few short steps waits for it. If higher, one with many goes longer without this device."""
+_REMEMBERED_STARTS: Final = 64
 
 
 class TaskPool(Protocol):
@@ -72,6 +79,7 @@ class _Dedicated:
     step: _DedicatedStep
     gpus: tuple[str, ...]
     batch_id: int = 0
+    kept_item: int | None = None
 
     @property
     def is_idle(self) -> bool:
@@ -86,6 +94,7 @@ class PoolSet:
         self._steps: dict[int, _DedicatedStep] = {}
         self._dedicated: dict[int, _Dedicated] = {}
         self._in_shared: set[int] = set()
+        self._aborted_starts: deque[object] = deque(maxlen=_REMEMBERED_STARTS)
         self._closing: set[asyncio.Task[None]] = set()
 
     def prepare(
@@ -124,8 +133,11 @@ class PoolSet:
         if self._steps.pop(step_id, None) is None or step_id in self._in_shared:
             self._in_shared.discard(step_id)
             self.shared.cancel(step_id)
-        for slot, dedicated in list(self._dedicated.items()):
-            if dedicated.step_id == step_id and not (dedicated.is_idle and dedicated.step.kept_for):
+        own = {slot: each for slot, each in self._dedicated.items() if each.step_id == step_id}
+        starting = [each.step.kept_for for each in own.values() if each.step.kept_for and each.pool.is_starting]
+        self._aborted_starts += starting[:1]
+        for slot, dedicated in own.items():
+            if dedicated.pool.is_starting or not (dedicated.is_idle and dedicated.step.kept_for):
                 self._close(slot)
 
     def interrupt(self, step_id: int) -> None:
@@ -150,8 +162,16 @@ class PoolSet:
             results.worker = slot
             on_results(results)
 
-        self._dedicated[slot].batch_id = batch.batch_id
-        self._dedicated[slot].pool.submit(batch, renumber, on_started)
+        dedicated = self._dedicated[slot]
+        insists = not dedicated.batch_id and self._aborted_starts.count(dedicated.step.kept_for) >= ABORTED_STARTS_MAX
+        dedicated.kept_item = batch.numbers[0] if insists and batch.numbers else None
+        dedicated.batch_id = batch.batch_id
+        dedicated.pool.submit(batch, renumber, on_started)
+
+    async def take_back(self, batch_id: int, numbers: Set[int]) -> list[int]:
+        """As `WorkerPool.take_back`, but see `ABORTED_STARTS_MAX`."""
+        kept = {each.kept_item for each in self._dedicated.values() if each.batch_id == batch_id}
+        return await self.pool_of(batch_id).take_back(batch_id, numbers - kept)
 
     def pool_of(self, batch_id: int) -> TaskPool:
         """The pool that has a batch."""
@@ -200,6 +220,7 @@ class PoolSet:
         step = self._steps[batch.step_id]
         own = [slot for slot, each in idle.items() if each.step is step and each.gpus == batch.gpus]
         own += [slot for slot, each in idle.items() if step.kept_for and each.step.kept_for == step.kept_for]
+        own.sort(key=lambda slot: idle[slot].pool.is_starting)
         for slot, dedicated in idle.items():
             is_crowded = not own and len(self._dedicated) >= self.shared.size
             if slot not in own and (is_crowded or set(dedicated.gpus) & set(batch.gpus)):  # it may hold GPU memory

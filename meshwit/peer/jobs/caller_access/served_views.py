@@ -149,8 +149,17 @@ class ServedViews:
             answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
-        is_home_idle = served.may_recall and self._worker.has_idle_slot_for(self._me, request.step)
+        is_home_idle = served.may_recall and self._offer_slot(job, request.step, query)
         return msgspec.structs.replace(answer, is_home_idle=is_home_idle)
+
+    def _offer_slot(self, job: RunningJob, step: int, query: ViewQuery) -> bool:
+        """Return whether a recalled run could start here at once, and reserve its slot if the query asks for that."""
+        idle, now = self._worker.count_idle_slots(self._me, step), asyncio.get_running_loop().time()
+        if isinstance(job.leader, StreamLeader):
+            idle -= job.leader.waiting  # a slot between two runs is not idle
+        if isinstance(query, ExaminePaths) and query.reserves_slot:
+            return self._worker.reservations.reserve(idle, now)
+        return self._worker.reservations.has_unreserved(idle, now)
 
     async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
         """A job that keeps away from this device may mean a service of its workers."""

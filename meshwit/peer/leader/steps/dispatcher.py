@@ -192,6 +192,8 @@ class Dispatcher:
         self._activities[step.number] = activities
         if self.caller is CallerPresence.PRESENT:  # calls may write files
             step.scheduler.forbid_duplicates()
+        if step.settings.counts_start_costs and not step.settings.once:
+            step.scheduler.count_start_costs(step.judge)
         self.on_open(step)
         if any(activity.name.startswith("Python.") for activity in activities):
             step.scheduler.await_overdue()  # its calls may be of unrelated functions, and may have any effect

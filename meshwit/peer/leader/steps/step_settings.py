@@ -12,8 +12,10 @@ from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import Grouping
 from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.pycall.caller_context import CallerContext
 from meshwit.requirements.expressions import NOTHING, Requirement, all_of, parse_requirement
 from meshwit.requirements.resources import NO_RESOURCES, Resources
+from meshwit.workspace.file_view.availability import RECALL_VARIABLE
 
 _RELEASED_RUN_ARGUMENTS: Final = 6
 """A call of `Program.Run` with more fails on earlier releases, which also lack `ATTACHED_PROGRAMS`."""
@@ -55,6 +57,8 @@ class StepSettings(msgspec.Struct, frozen=True):
     grouping: Grouping | None = None
     takes_columns: bool = False
     """See `Context.takes_columns`."""
+    counts_start_costs: bool = False
+    """See `sched.start_costs`."""
 
 
 def join_requirements(
@@ -114,13 +118,16 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
     )
 
 
-def stream_settings(calls: Sequence[ir.Invoke], needs: StreamNeeds, defaults: StepSettings) -> StepSettings:
+def stream_settings(
+    calls: Sequence[ir.Invoke], needs: StreamNeeds, defaults: StepSettings, calling: CallerContext | None = None
+) -> StepSettings:
     """Settings of a stream whose task makes these calls. Raises ValueError for an invalid requirement."""
     activities = [call.activity for call in calls]
     return StepSettings(
         retries=max(0, needs.retries),
         skip_failed=True,
         duplicates=needs.duplicates,
+        counts_start_costs=calling is not None and calling.environment.get(RECALL_VARIABLE) != "off",
         one_at_a_time=any(one.exclusive for one in activities),
         exclusive=frozenset(one.name for one in activities if one.exclusive),
         once=any(one.once for one in activities),

@@ -1,0 +1,131 @@
+"""Allows for start-up in a caller's stream, whose items arrive a few at a time.
+
+Rates describe peers that are under way. Before that, a peer must start a process and load the caller's software, which
+can take longer than the whole job. Three rules keep this from delaying the job or idling the peer:
+
+- **Home first.** A free slot on the caller's device gets an item, unless another peer is clearly faster.
+- **Recall.** An idle peer takes over a batch that has had a slot for a while without a result. Only the worker knows
+  whether its first item has really begun, and returns it only if not. So nothing runs twice.
+- **Trial.** A peer that seems too slow to get an item cannot correct that estimate, so it is given one now and then.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from meshwit.model.ids import PeerId
+from meshwit.model.outsiders import is_outsider
+from meshwit.peer.sched.assignments import GivenBatch, Holder, Reason, StepAssignments
+from meshwit.peer.sched.effects import Effect, TakeBack
+from meshwit.peer.sched.forecast import Forecast
+
+START_PATIENCE_S: Final = 0.5
+"""If lower, batches are recalled on their way to a peer that is ready. If higher, short jobs wait for longer."""
+TRIAL_SPACING: Final = 20.0
+"""Idle time before a trial, in tasks of that peer. If lower, a slow peer costs more than a twentieth of the time."""
+REFUTING_RATIO: Final = 3.0
+"""A task that is this much shorter refutes an estimate. If lower, tasks of uneven length do so too."""
+_PINNED: Final = Reason.ELSEWHERE, Reason.REPEATED, Reason.REQUEUED, Reason.RECALLED
+
+
+class StartCosts:
+    """Applies the rules to one step without work estimates.
+
+    Args:
+        home: the caller's device, which need not take part.
+    """
+
+    def __init__(self, forecast: Forecast, assignments: StepAssignments, home: PeerId) -> None:
+        self._forecast, self._assignments, self._home = forecast, assignments, home
+        self._drained_at = -math.inf
+
+    # --- home first ---------------------------------------------------------------------------------------------
+
+    def choose_home(self, now: float) -> Holder | None:
+        """Return the caller's device if it should get the next item. With many items, it gets its share anyway."""
+        forecast = self._forecast
+        if not 0 < forecast.pending.count <= forecast.slots or len(forecast.holders) < 2:
+            return None
+        home = next((holder for holder in forecast.working() if holder.peer == self._home), None)
+        if home is None or not home.idle_slots:
+            return None
+        rivals = (holder for holder in forecast.working() if holder is not home and not holder.is_starting)
+        return None if any(self._is_clearly_sooner(rival, home, now) for rival in rivals) else home
+
+    def _is_clearly_sooner(self, rival: Holder, home: Holder, now: float) -> bool:
+        """Return whether a peer would end an item sooner, even if the estimates are off by their standard error."""
+        forecast, rates = self._forecast, self._forecast.rates
+        doubt = math.exp(math.hypot(rates.error_of(rival.rate), rates.error_of(home.rate)))
+        wait_s = forecast.free_at(rival, now)[0] - now + (forecast.config.send_s if rates.measured else 0.0)
+        return wait_s + doubt * forecast.pace_s(rival) < forecast.pace_s(home)
+
+    # --- recall -------------------------------------------------------------------------------------------------
+
+    def recall(self, holders: Sequence[Holder], now: float) -> list[Effect]:
+        """Ask for one stalled batch for each idle slot of these peers, which are sorted by speed."""
+        takers = [holder for holder in holders if holder.rate.count and holder.idle_slots and not holder.is_starting]
+        stalled = sorted(self._list_stalled(now), key=lambda found: -found[0]) if takers else []
+        effects: list[Effect] = []
+        for taker in sorted(takers, key=lambda holder: holder.peer != self._home):
+            wanted = [batch for waited_s, batch in stalled if self._gains(taker, batch, waited_s)]
+            for batch in wanted[: taker.idle_slots]:
+                batch.recalled_by = taker
+                effects.append(TakeBack(batch.owner.peer, batch.items))
+        return effects
+
+    def _list_stalled(self, now: float) -> Iterator[tuple[float, GivenBatch]]:
+        """Yield the batches that have had a slot for a while without a result, each after that time."""
+        for holder in self._forecast.working():
+            for batch in () if is_outsider(holder.peer) else holder.batches()[: holder.slots]:
+                since = max(batch.given_at, holder.result_at) if holder.rate.count else holder.first_given_at
+                is_movable = batch.twin < 0 and self._assignments.batch_reason[batch.number] not in _PINNED
+                if is_movable and batch.left == len(batch.items) and now - since >= START_PATIENCE_S:
+                    yield now - since, batch
+
+    def _gains(self, taker: Holder, batch: GivenBatch, waited_s: float) -> bool:
+        """Return whether a peer would end a batch sooner. A start is expected to take as long again."""
+        if batch.recalled_by is not None or batch.owner is taker:
+            return False
+        forecast = self._forecast
+        taker_s = batch.left * forecast.config.send_s + batch.work * forecast.pace_s(taker)
+        return taker_s < waited_s + batch.work * forecast.pace_s(batch.owner)
+
+    # --- trial --------------------------------------------------------------------------------------------------
+
+    def note_drained(self, now: float) -> None:
+        """Note that the caller sends more items after it has received all results."""
+        self._drained_at = now
+
+    def list_trials(self, now: float) -> list[Holder]:
+        """Return the idle peers that should each get one item, whatever their speed seems to be."""
+        forecast = self._forecast
+        if not forecast.rates.measured or self._assignments.unsettled < 2:
+            return []
+        due = [holder for holder in forecast.working() if self._is_trial_due(holder, now)]
+        # The peers that have finished last are never on trial, and only items that would wait for them are used.
+        latest = max((holder.result_at for holder in forecast.working()), default=now)
+        due = [holder for holder in due if holder.result_at < latest]
+        idle_slots = sum(holder.idle_slots for holder in forecast.working()) - sum(holder.slots for holder in due)
+        return due[: max(0, forecast.pending.count - idle_slots)]
+
+    def _is_trial_due(self, holder: Holder, now: float) -> bool:
+        if holder.running or holder.queue or is_outsider(holder.peer):
+            return False
+        idle_tasks = (now - max(holder.result_at, holder.last_given_at)) / self._forecast.pace_s(holder)
+        if _has_only_first_tasks(holder) and not holder.is_on_trial:
+            return idle_tasks >= 1 or self._drained_at >= holder.result_at  # a caller that loops repays one more task
+        return idle_tasks >= TRIAL_SPACING
+
+    def note_results(self, holder: Holder, seconds: Sequence[float]) -> None:
+        """Drop a doubtful estimate that these durations refute. Call this before they are observed."""
+        is_doubtful = holder.is_on_trial or _has_only_first_tasks(holder)
+        if is_doubtful and holder.rate.count and REFUTING_RATIO * max(seconds) < math.exp(holder.rate.mean):
+            self._forecast.rates.forget_samples(holder.rate)
+        holder.is_on_trial = False
+
+
+def _has_only_first_tasks(holder: Holder) -> bool:
+    """Return whether each task that a peer has finished may have been the first of its process."""
+    return 0 < holder.rate.whole.count <= holder.slots
