@@ -17,6 +17,7 @@ from anybody who was given it.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Sequence, Set
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -309,7 +310,7 @@ class GridScheduler:
             if self._assignment.start_costs:
                 self._assignment.start_costs.note_results(holder, taken)
             self._rates.observe(holder.rate, taken, self._pending.works_of(fresh))
-        return effects + self._effects_after_report(holder, now)
+        return self._spare_first_tasks(effects, now) + self._effects_after_report(holder, now)
 
     def failed(self, peer: PeerId, items: Sequence[int], again: bool, now: float) -> list[Effect]:
         """Items failed on a peer. With `again` they are retried, otherwise set aside."""
@@ -463,14 +464,19 @@ class GridScheduler:
                 effects += self._stragglers.give_up(holder, now, gone=False)
                 self._forecast.update_totals(now, force=True)
         if self._stragglers.pairs:
-            effects += self._stragglers.limit_waste(now)
+            effects += self._spare_first_tasks(self._stragglers.limit_waste(now), now)
+        if self._assignment.start_costs:
+            effects += self._assignment.start_costs.take_due_drops(now)
         return effects + self._scan_all_peers(now)
 
     def next_deadline(self) -> float | None:
         """Latest time for the next `tick`; None while nothing is in progress."""
-        if self._done or not self._started or not self.assignments.batches:
+        if self._done or not self._started:
             return None
-        return min(self._assignment.next_look, self._silence_at)
+        due = self._assignment.start_costs.next_drop_at if self._assignment.start_costs else math.inf
+        if self.assignments.batches:
+            return min(due, self._assignment.next_look, self._silence_at)
+        return due if due < math.inf else None
 
     # --- queries ------------------------------------------------------------------------------------------------
 
@@ -560,7 +566,15 @@ class GridScheduler:
         ended = self._end()
         if ended or not self._started or self._done:
             return ended
-        return self._assignment.assign_to_all(self._stragglers.total_work / max(1, self._count - self._known), now)
+        mean_work = self._stragglers.total_work / max(1, self._count - self._known)
+        return self._spare_first_tasks(self._assignment.assign_to_all(mean_work, now), now)
+
+    def _spare_first_tasks(self, effects: list[Effect], now: float) -> list[Effect]:
+        """Apply the warm-up rule of `start_costs`. The only drops among the effects must be those of losing runs."""
+        costs = self._assignment.start_costs
+        if costs is None or self._stragglers.has_side_effects:
+            return effects
+        return costs.spare_first_tasks(effects, now)
 
     def _end(self) -> list[Effect]:
         if self._done or not self._complete or self.assignments.unsettled or not self._started:

@@ -1,11 +1,13 @@
 """Allows for start-up in a caller's stream, whose items arrive a few at a time.
 
 Rates describe peers that are under way. Before that, a peer must start a process and load the caller's software, which
-can take longer than the whole job. Three rules keep this from delaying the job or idling the peer:
+can take longer than the whole job. Four rules keep this from delaying the job or idling the peer:
 
 - **Home first.** A free slot on the caller's device gets an item, unless another peer is clearly faster.
 - **Recall.** An idle peer takes over a batch that has had a slot for a while without a result. Only the worker knows
   whether its first item has really begun, and returns it only if not. So nothing runs twice.
+- **Warm-up.** A peer's first task goes on after it has lost to a duplicate. It may be loading something, and killing
+  its process would make the next task load that again.
 - **Trial.** A peer that seems too slow to get an item cannot correct that estimate, so it is given one now and then.
 """
 
@@ -18,11 +20,13 @@ from typing import Final
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder, Reason, StepAssignments
-from meshwit.peer.sched.effects import Effect, TakeBack
+from meshwit.peer.sched.effects import Drop, Effect, TakeBack
 from meshwit.peer.sched.forecast import Forecast
 
 START_PATIENCE_S: Final = 0.5
 """If lower, batches are recalled on their way to a peer that is ready. If higher, short jobs wait for longer."""
+WARM_UP_S: Final = 60.0
+"""If lower, a peer whose first task loads for longer never helps. If higher, a hung task keeps its slot for longer."""
 TRIAL_SPACING: Final = 20.0
 """Idle time before a trial, in tasks of that peer. If lower, a slow peer costs more than a twentieth of the time."""
 REFUTING_RATIO: Final = 3.0
@@ -40,6 +44,7 @@ class StartCosts:
     def __init__(self, forecast: Forecast, assignments: StepAssignments, home: PeerId) -> None:
         self._forecast, self._assignments, self._home = forecast, assignments, home
         self._drained_at = -math.inf
+        self._deferred: list[tuple[float, Drop]] = []
 
     # --- home first ---------------------------------------------------------------------------------------------
 
@@ -91,6 +96,39 @@ class StartCosts:
         forecast = self._forecast
         taker_s = batch.left * forecast.config.send_s + batch.work * forecast.pace_s(taker)
         return taker_s < waited_s + batch.work * forecast.pace_s(batch.owner)
+
+    # --- warm-up ------------------------------------------------------------------------------------------------
+
+    def spare_first_tasks(self, effects: list[Effect], now: float) -> list[Effect]:
+        """Defer the drops of losing runs on peers without a result. Items that have not begun there still leave."""
+        return [self._defer(effect, now) if isinstance(effect, Drop) else effect for effect in effects]
+
+    def _defer(self, drop: Drop, now: float) -> Effect:
+        holder = next((holder for holder in self._forecast.working() if holder.peer == drop.peer), None)
+        # On the caller's device, nothing would discard the files that the losing call writes.
+        if holder is None or holder.rate.count or drop.peer == self._home or is_outsider(drop.peer):
+            return drop
+        if now >= (due := holder.first_given_at + WARM_UP_S):
+            return drop
+        holder.is_starting = True
+        self._deferred.append((due, drop))
+        return TakeBack(drop.peer, drop.items)
+
+    @property
+    def next_drop_at(self) -> float:
+        """The time at which `take_due_drops` has something to do; infinite if never."""
+        return min((due for due, _ in self._deferred), default=math.inf)
+
+    def take_due_drops(self, now: float) -> list[Effect]:
+        """Return the deferred drops whose time has come, without the items that their peers have got again."""
+        drops = [drop for due, drop in self._deferred if due <= now]
+        self._deferred = [(due, drop) for due, drop in self._deferred if due > now]
+        effects: list[Effect] = []
+        for drop in drops:
+            items = [item for item in drop.items if not self._assignments.is_held_by(item, drop.peer)]
+            if items and any(holder.peer == drop.peer for holder in self._forecast.holders):
+                effects.append(Drop(drop.peer, items))
+        return effects
 
     # --- trial --------------------------------------------------------------------------------------------------
 

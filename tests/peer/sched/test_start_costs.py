@@ -81,8 +81,10 @@ class Caller:
             device.queue = [(batch, item) for batch, item in device.queue if item not in returned]
             if isinstance(effect, TakeBack):
                 self._tell(self.scheduler.on_taken_back, name, returned)
-            elif isinstance(effect, Drop):
+            elif isinstance(effect, Drop) and not device.running.isdisjoint(effect.items):
                 device.running -= set(effect.items)
+                if not self.done_by[name]:  # the next process makes a first call again
+                    device.begun -= 1
         self._work(name)
 
     def _work(self, name):
@@ -113,6 +115,19 @@ def test_a_slow_first_call_does_not_idle_a_device(slots, home_first_s, duplicate
     home, other = Device(0.05, slots, first_s=home_first_s), Device(0.05, slots, first_s=8.0)
     caller = Caller(home=home, other=other, duplicates=duplicates).map(6 * slots, rounds=60)
     assert caller.done_by["other"] >= 170 * slots
+
+
+@pytest.mark.parametrize(("count", "rounds", "ready_at"), [(6, 100, 3.0), (100, 6, 0.0), (60, 10, 3.0)])
+def test_a_first_call_that_loses_to_its_duplicate_still_warms_its_process(count, rounds, ready_at):
+    """The caller finishes at most 220 of 600 calls before the other device is warm."""
+    caller = Caller(home=Device(0.05), other=Device(0.05, ready_at=ready_at, first_s=8.0), duplicates=True)
+    assert caller.map(count, rounds=rounds).done_by["other"] >= 180
+
+
+def test_a_first_call_that_hangs_is_ended_later():
+    scheduler = Caller(home=Device(0.05), other=Device(0.05, first_s=1e6), duplicates=True).map(100).scheduler
+    assert [(type(effect), effect.peer) for effect in scheduler.tick(scheduler.next_deadline())] == [(Drop, "other")]
+    assert scheduler.next_deadline() is None
 
 
 def test_a_device_is_tried_again_within_one_long_map():
