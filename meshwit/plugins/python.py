@@ -24,6 +24,7 @@ from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.pycall.pickling.array_buffers import snapshot_buffer
+from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.call_pickles import (
     ALONE_BYTES_MAX,
     pickled_reason,
@@ -33,7 +34,6 @@ from meshwit.pycall.pickling.call_pickles import (
     with_short_head,
 )
 from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
-from meshwit.pycall.worker.running_task import CallWithdrawn
 from meshwit.requirements.allowed_functions import PLAIN
 
 RECORDED_BYTES_MAX: Final = 256 * 1024

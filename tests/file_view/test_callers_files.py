@@ -162,6 +162,7 @@ print("rank", rank, "agrees")
 
 @long
 def test_explain_lists_reads_writes_and_repeats(both):
+    both.variables |= NO_RECALL
     done = both("echo 0 > n; each 'x=$(cat n); sleep 0.5; echo $((x + 1)) > n; echo > {}' ::: a b c d; cat n")
     job = re.search(r"meshwit explain (\w+)", done.stderr)[1]
     number = re.search(r"items? (\d) .* repeated, because \w+ used n,", both(f"meshwit explain {job}").stdout)[1]

@@ -37,13 +37,13 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, are_compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
+from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.caller_settings import CallerSettings
 from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_effects import ImportEffects
 from meshwit.pycall.worker.loaded_code import LoadedCode
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
-from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpack_modules
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
@@ -393,7 +393,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     if ViewedCalls.current is not None:
         function = ViewedCalls.current.checked(function, *setup["view_step"])
-    RunningTask.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
+    CallLoading.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
     function = THREADS.limit_threads(function, setup.get("cores", 0))
     if calling is None:
         return _workshop.with_environment(CallerEnvironment(**setup.get("surroundings", {})), function)

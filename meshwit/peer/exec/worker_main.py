@@ -58,7 +58,8 @@ from meshwit.peer.exec.messages import (
 from meshwit.peer.exec.process_start import FORK_SERVER
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of
-from meshwit.pycall.worker.running_task import CallWithdrawn, RunningTask
+from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
+from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
 
 FLUSH_NS: Final = 5_000_000
@@ -171,7 +172,7 @@ class WorkerRuntime:
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
         RunningTask.abandon = self._abandon
-        RunningTask.loading = self._loading
+        CallLoading.section = self._loading
         ImportClock(self._page.cells).install()
         threading.Thread(target=self._read, name="meshwit-pipe", daemon=True).start()
         versions = {"python": platform.python_version(), "msgspec": msgspec.__version__}
@@ -259,9 +260,9 @@ class WorkerRuntime:
     # The main thread
 
     def _loading(self) -> contextlib.AbstractContextManager[None]:
-        """See `RunningTask.loading`. Only a run's first task can be withdrawn, so the others cost no lock."""
+        """See `CallLoading.section`. Only a run's first task can be withdrawn, so the others cost no lock."""
         state = self._current
-        if state is None or state.position or not RunningTask.may_withdraw:
+        if state is None or state.position or not CallLoading.may_withdraw:
             return contextlib.nullcontext()
         return self._allow_withdrawal(state)
 

@@ -17,10 +17,10 @@ from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.pycall.pickling.array_buffers import make_writable
 from meshwit.pycall.pickling.by_value import CALL_BEGINS, FUNCTIONS, dumps_by_value
+from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.native_paths import loads
-from meshwit.pycall.worker.running_task import RunningTask
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -45,7 +45,7 @@ def answer_of(
 
 def run_call(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> Any:
     """Unpickle a call and make it. `code` is its function, if that was pickled separately."""
-    with RunningTask.loading():
+    with CallLoading.section():
         function, arguments, named = loaded(call, buffers)
         function = function if code is None else function_of(code)
     sys.audit(CALL_BEGINS, function, arguments)

@@ -10,8 +10,8 @@ from types import ModuleType
 from typing import Any
 
 from meshwit.lazy import is_installed
+from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.import_watch import ImportWatch
-from meshwit.pycall.worker.running_task import RunningTask
 
 
 class ImportEffects:
@@ -40,7 +40,7 @@ class ImportEffects:
 
         def call(item: Any) -> Any:
             if self._are_due:
-                with RunningTask.loading():
+                with CallLoading.section():
                     self._run()
             return function(item)
 

@@ -19,9 +19,9 @@ from typing import Any, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.outcome import PickledError
+from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker.file_guard import NEEDS_HOME, SHARED_STATE, SHARES, ForeignFileError, ForeignFiles
-from meshwit.pycall.worker.running_task import CallWithdrawn
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd
 
 _launcher = lazy_module("meshwit.system.mounting.launcher")
