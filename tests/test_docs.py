@@ -42,8 +42,10 @@ from meshwit.cli.app import load as load_command
 from meshwit.cli.hosting.up_join import approval_lines, format_meshes
 from meshwit.dht.settings import DirectorySettings
 from meshwit.gossip.config import GossipConfig
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import CODES, Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS
+from meshwit.lang.runtime.job_tasks import list_fallbacks
 from meshwit.lang.syntax.lexer import SourceLimits
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
 from meshwit.lang.value_sizes import CHARACTERS_PER_ITEM
@@ -306,6 +308,10 @@ def test_every_code_has_wrong_and_right_example(code: str) -> None:
         return
     if code == "WIT500":
         assert [meshwit.run(in_a_job(text)).state for text in (wrong, right)] == ["failed", "completed"]
+        return
+    if code == "WIT907":
+        scripts = [compile_script(in_a_job(text), installed().offer) for text in (wrong, right)]
+        assert [[one.code for one in list_fallbacks(script, "Main")] for script in scripts] == [[code], []]
         return
     assert [one.code for one in diagnostics(wrong if code == "WIT120" else in_a_job(wrong))] == [code]
     assert diagnostics(in_a_job(right)) == []

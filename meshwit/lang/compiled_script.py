@@ -177,6 +177,8 @@ class StepTask(msgspec.Struct, frozen=True, gc=False):
     numbered: bool = False
     files: TaskFiles | None = None
     """Set if the task uses files and can still run on any device."""
+    obstacle: str = ""
+    """Why other devices cannot run its items as whole tasks; empty if they can, or if that would gain nothing."""
 
 
 class BodyPart(msgspec.Struct, frozen=True, gc=False):
@@ -321,13 +323,17 @@ class CompiledScript(msgspec.Struct, frozen=True, dict=True):
     file_tasks: bool = True
     """False to issue each file access of a Grid item as its own call and to record tables by row, as releases up to
     f2d1104 do. It changes the job's records, so it is fixed when the job is submitted."""
+    prepared_writes: bool = True
+    """False to treat only the items that use an `Activity.prepares_write` that way, as releases up to 2013aef do."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return reduce_script(self.text, self.filename, self.offer.controllers)
 
-    def with_file_tasks(self, enabled: bool) -> CompiledScript:
-        """The script with that value of `file_tasks`."""
-        return self if enabled == self.file_tasks else msgspec.structs.replace(self, file_tasks=enabled)
+    def with_file_tasks(self, enabled: bool, prepared_writes: bool = True) -> CompiledScript:
+        """The script with these values of `file_tasks` and `prepared_writes`."""
+        if (enabled, prepared_writes) == (self.file_tasks, self.prepared_writes):
+            return self
+        return msgspec.structs.replace(self, file_tasks=enabled, prepared_writes=prepared_writes)
 
     @cached_property
     def names_by_job(self) -> dict[str, tuple[list[str], set[str]]]:

@@ -134,5 +134,6 @@ CODES: dict[str, str] = {
     "WIT904": "value that cannot be computed",
     "WIT905": "lost fraction",
     "WIT906": "suspicious value",
+    "WIT907": "Grid step that is not distributed as whole items",
 }
 """Short title of each code, for `--explain` and the documentation."""

@@ -156,6 +156,8 @@ class Activity(msgspec.Struct, frozen=True):
     streams: str = ""
     takes_lazy: bool = False
     """The source of a control activity may be a `LazyValue`."""
+    prepares_write: bool = False
+    """Its task encodes the file that the leader then writes. Releases up to 0.1.2 cannot defer such an activity."""
 
     @property
     def takes_sent_files(self) -> bool:

@@ -43,6 +43,7 @@ class Declared(msgspec.Struct, frozen=True):
     work: Callable[..., float] | None = None
     benchmark: Callable[[], Sequence[Any]] | None = None
     clause: bool = False
+    prepare: Callable[..., Sequence[Any]] | None = None
 
 
 @overload
@@ -64,6 +65,7 @@ def activity(
     streams: str = "",
     computes: bool = False,
     deferrable: bool = False,
+    prepare: Callable[..., Sequence[Any]] | None = None,
     runs_program: bool = False,
     exclusive: bool = False,
     cores: int = 0,
@@ -99,7 +101,10 @@ def activity(function: Any = None, /, **options: Any) -> Any:
                 on any device, where `Context.inside_roots` returns a copy of that file;
             streams: a collection parameter that it only iterates over; its items may then be decoded one at a time;
             computes: it does enough work on that file to be worth sending, even with no other activity in the task;
-            deferrable: it only `writes` its arguments and returns the path, so the leader can do that for a task;
+            deferrable: it only `writes` its arguments and returns the path or nothing, so the leader can do that for a
+                task;
+            prepare: for a `deferrable` activity, takes a `Context` and the arguments in the task, and returns arguments
+                that write the same file with less work, such as an encoded image;
             runs_program: reserved for the Program controller;
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program
@@ -116,7 +121,8 @@ def activity(function: Any = None, /, **options: Any) -> Any:
 
     def note(method: F) -> F:
         given = dict(options)
-        own = {key: given.pop(key) for key in ("name", "aliases", "operator", "work", "benchmark") if key in given}
+        keys = "name", "aliases", "operator", "work", "benchmark", "prepare"
+        own = {key: given.pop(key) for key in keys if key in given}
         method.__activity__ = Declared(properties=given, **own)  # type: ignore[attr-defined]
         return method
 
@@ -204,6 +210,7 @@ class Implementation(msgspec.Struct, frozen=True):
     returns: str | None
     work: Callable[..., float] | None = None
     benchmark: Callable[[], Sequence[Any]] | None = None
+    prepare: Callable[..., Sequence[Any]] | None = None
 
     @property
     def takes_context(self) -> bool:
@@ -245,6 +252,10 @@ def read_controller(
         for option in ("writes", "streams"):
             if properties.get(option) and properties[option] not in names:
                 raise TypeError(f"{method.__qualname__}: `{option}` must name one of its parameters")
+        if note.prepare is not None:
+            if not properties.get("deferrable"):
+                raise TypeError(f"{method.__qualname__}: `prepare` needs `deferrable=True`")
+            properties["prepares_write"] = True
         if earlier is None:
             doc = inspect.getdoc(method) or ""
             made = Activity(
@@ -255,7 +266,9 @@ def read_controller(
         activities[name] = made
         required.setdefault(name, []).extend((note.properties.get("requires", ""), *expressions_of(method)))
         index = len(made.forms) - 1
-        implementations[name, index] = Implementation(method, context_at, form.returns, note.work, note.benchmark)
+        implementations[name, index] = Implementation(
+            method, context_at, form.returns, note.work, note.benchmark, note.prepare
+        )
         aliases.update(dict.fromkeys(note.aliases, name))
         if note.operator:
             left, right = form.parameters[0].type, form.parameters[1].type

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.control import Failure
+from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.runtime.commands import (
     CallCommand,
@@ -143,6 +144,8 @@ class Machine:
                         self.traced.append(request.text)
                     case ItemFailure():
                         self.item_failures.append((request.failure.item, request.retried))
+                    case Diagnostic():
+                        pass
                     case Withdrawal():
                         del self.pending[request.path]
                         self.withdrawn.add(request.path)

@@ -53,8 +53,8 @@ def test_task_with_unknown_files_stays_at_leader(body):
 
 def test_only_writes_that_can_be_repeated_are_deferred():
     paths = paths_of('Return(Files.WriteText(p + ".out", Files.ReadText(p)));')
-    assert paths.are_independent(["a", "b"])
-    assert not any(map(paths.are_independent, (["a", "A"], ["a", "a.out"], ["a", "./a"])))
+    assert not paths.find_dependence(["a", "b"])
+    assert all(map(paths.find_dependence, (["a", "A"], ["a", "a.out"], ["a", "./a"])))
 
 
 def test_totals():

@@ -1,8 +1,10 @@
 """A job's files follow its tasks to a peer that has no access to its folder."""
 
 import asyncio
+import json
 
 import pytest
+from PIL import ExifTags, Image
 
 from meshwit import events
 from meshwit.peer.leader.file_sending import SMALL_BYTES_MAX
@@ -26,11 +28,11 @@ def running_mesh(tmp_path_factory):
 def run(running_mesh, tmp_path):
     runner, mesh = running_mesh
 
-    async def main(value):
-        job = WatchedJob(mesh.engines[0], f"Job:Main() {{ Return({value}); }}", roots=(tmp_path,))
+    async def main(value, before):
+        job = WatchedJob(mesh.engines[0], f"Job:Main() {{ {before} Return({value}); }}", roots=(tmp_path,))
         return job, await job.ends()
 
-    return lambda value: runner.run(main(value))
+    return lambda value, before="": runner.run(main(value, before))
 
 
 def failures(job):
@@ -77,6 +79,42 @@ def test_only_successful_items_write_files(run, tmp_path):
     }
     assert job.peers == {"e1": 4}
     assert "file-replaced" in repr(job.seen)
+
+
+def test_images_are_saved_by_their_tasks_and_spare_originals(run, tmp_path):
+    exif = Image.Exif()
+    exif[ExifTags.Base.Make], exif[ExifTags.Base.Model] = "Canon", "EOS"
+    (tmp_path / "t").mkdir()
+    for name in ("a.jpg", "b.jpg", "t/b.jpg"):
+        Image.new("RGB", (80, 40), "red").save(tmp_path / name, exif=exif)
+    Image.new("RGB", (80, 40)).save(tmp_path / "c.odd", "PNG")
+    save = 'Image.Save(Image.Thumbnail(Image.Open(p), 20), "t/" + Files.Name(p), 70)'
+    job, _ = run("1", f'Grid.ForEach(p in ["a.jpg", "b.jpg", "c.odd"], {SKIP_THERE}) => {save};')
+    assert job.peers["e1"] >= 2
+    assert [failure.item for failure in failures(job)] == [2]
+    for name in ("a.jpg", "b.jpg"):
+        with Image.open(tmp_path / "t" / name) as saved:
+            assert (saved.format, saved.size, saved.getexif()[ExifTags.Base.Make]) == ("JPEG", (20, 10), "Canon")
+    assert (tmp_path / "t/b.jpg_original").read_bytes() == (tmp_path / "b.jpg").read_bytes()
+
+
+def test_tables_are_written_by_their_tasks(run, tmp_path):
+    (tmp_path / "t.csv").write_text("a,b\n1,2.5\n")
+    names = ["o.csv", "o.json", "o.xlsx"]
+    write = 'Table.Write(p, Table.Read("t.csv"), separator: ";", decimal: ",", plain: true)'
+    job, outcome = run(f"Grid.ForEach(p in {json.dumps(names)}, {THERE}) => {write}")
+    assert (outcome.returned, job.peers) == ([names], {"e1": 3})
+    assert (tmp_path / "o.csv").read_text().splitlines() == ["a;b", "1;2,5"]
+    assert json.loads((tmp_path / "o.json").read_text()) == [{"a": 1, "b": 2.5}]
+    assert run('Table.Read("o.xlsx")')[1].returned == [[{"a": 1, "b": 2.5}]]
+
+
+def test_videos_are_saved_by_their_tasks(run, tmp_path):
+    Image.new("RGB", (32, 32)).save(tmp_path / "a.png")
+    save = 'Video.Save(Video.Compose([Image.Open("a.png")]), p)'
+    job, _ = run("1", f'Grid.ForEach(p in ["a.mp4", "b.mp4"], {THERE}) => {save};')
+    assert job.peers == {"e1": 2}
+    assert (tmp_path / "b.mp4").read_bytes()[4:8] == b"ftyp"
 
 
 def test_a_sum_names_an_unreadable_file_and_resumes_with_it(run, running_mesh, tmp_path):

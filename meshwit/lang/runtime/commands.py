@@ -5,7 +5,7 @@ A path is the chain of sites and counters leading to a call. It is the same on e
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Protocol, TypeAlias
 
 import msgspec
@@ -50,6 +50,7 @@ class StepPaths(Protocol):
 
     def read_by(self, items: Iterable[Any]) -> list[str]: ...
     def program_arguments(self, item: Any) -> list[Any]: ...
+    def find_dependence(self, items: Sequence[Any]) -> str: ...
     def written_by(self, items: Iterable[Any]) -> list[str]: ...
 
 

@@ -47,8 +47,10 @@ from meshwit.lang.runtime.commands import (
 from meshwit.lang.runtime.expression_compiler import Code, fail_with
 from meshwit.lang.runtime.forwarded_results import as_script_value
 from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
+from meshwit.lang.runtime.job_tasks import describe_fallback
 from meshwit.lang.runtime.limit_meter import Meter
 from meshwit.lang.runtime.partial_sums import Total, sum_in_groups
+from meshwit.lang.runtime.run_warnings import OnWarning
 from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
@@ -81,6 +83,7 @@ class ControlParts(NamedTuple):
     offer: Offer
     compile_apart: CompileApart
     is_forwarded: Callable[[], bool]
+    on_warning: OnWarning
 
 
 class ControlDriver:
@@ -108,6 +111,8 @@ class ControlDriver:
         self.offer = parts.offer
         self.compile_apart = parts.compile_apart
         self.is_forwarded = parts.is_forwarded
+        self._on_warning = parts.on_warning
+        self._has_reported_fallback = False
 
     def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
         """Drive a transform, collecting its arrow's results."""
@@ -266,8 +271,12 @@ class ControlDriver:
         node = self.node
         items = operation.items if type(operation.items) is list else list(operation.items)
         step = self._step(items, operation.options, frame, path)
-        if step and operation.summed and step.paths and step.paths.write_call:
-            step = None  # a group of items has room for only one deferred write
+        obstacle = self.task.obstacle
+        if step and (reason := _explain_undeferred(step, frame, is_summed=operation.summed)):
+            step, obstacle = None, reason
+        if obstacle and len(items) > 1 and not self._has_reported_fallback:
+            self._has_reported_fallback = True
+            self._on_warning(describe_fallback(node.span, obstacle, is_step=step is not None))
         try:
             if step is not None and operation.summed:
                 result = yield from sum_in_groups(step)
@@ -298,8 +307,6 @@ class ControlDriver:
             items = list(zip(range(first, first + len(items)), items, strict=True))
         captured = [code.run(frame) for code in self.captured]
         paths = ItemPaths(task.files, captured, self.offer) if task.files else None
-        if paths and paths.write_call and (frame.branch is not None or not paths.are_independent(items)):
-            return None  # `write_conflicts` must see these writes, and each must follow its recorded read
         return StepCommand(
             path=path,
             task=task.call,
@@ -335,6 +342,18 @@ _HANDLERS: Final[dict[type, Callable[[ControlDriver, Any, Frame, Path], Waiting]
     Apply: ControlDriver._apply,
     Spread: ControlDriver._spread,
 }
+
+
+def _explain_undeferred(step: StepCommand, frame: Frame, *, is_summed: bool) -> str:
+    """Say why the leader cannot make the writes of a step after its tasks; empty if it can, or if there are none."""
+    if step.paths is None or step.paths.write_call is None:
+        return ""
+    name = step.paths.write_call.activity.name
+    if is_summed:  # a group of items has room for only one deferred write
+        return f"it calls `{name}` inside a sum"
+    if frame.branch is not None:  # `write_conflicts` must see these writes
+        return f"it calls `{name}`, and is itself inside a parallel block or after an arrow"
+    return step.paths.find_dependence(step.items)  # each write must follow its recorded read
 
 
 def _column(call: ir.Expression, rows: Sequence[Any]) -> list[Any] | None:

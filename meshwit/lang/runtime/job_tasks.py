@@ -11,14 +11,16 @@ from typing import Final
 import msgspec
 
 from meshwit.lang import compiled_script as ir
-from meshwit.lang.check.job_analysis import names_used, nodes_of
+from meshwit.lang.check.job_analysis import names_used, nodes_in, nodes_of
 from meshwit.lang.check.shared_variables import children
+from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.offer import Activity
-from meshwit.lang.runtime.task_files import predict_files
+from meshwit.lang.runtime.task_files import name_call, predict_files
 from meshwit.lang.runtime.task_packing import activities_in, task_arrow
 from meshwit.lang.syntax.tree import Span
 
 OWN: Final = "meshwit.plugins."
+FALLBACK_CODE: Final = "WIT907"
 
 
 def grid_tasks(script: ir.CompiledScript, job: str) -> list[tuple[ir.Expression, Span, bool]]:
@@ -27,27 +29,73 @@ def grid_tasks(script: ir.CompiledScript, job: str) -> list[tuple[ir.Expression,
 
     Excludes arrows that must run at the leader.
     """
-    steps = (
+    steps = _list_steps(script, job)
+    return [(task.call, span, task.files is not None) for task, span in steps if task.call is not None]
+
+
+def list_fallbacks(script: ir.CompiledScript, job: str) -> list[Diagnostic]:
+    """Return a warning for each Grid step whose source shows that other devices cannot run its items whole."""
+    steps = _list_steps(script, job)
+    return [
+        describe_fallback(span, task.obstacle, is_step=task.call is not None) for task, span in steps if task.obstacle
+    ]
+
+
+def describe_fallback(span: Span, obstacle: str, *, is_step: bool) -> Diagnostic:
+    """Return the warning for a Grid step. `is_step` is true if its items are still tasks, of the leading device."""
+    how = "only on the leading device" if is_step else "one call at a time"
+    message = f"this Grid step runs each item {how}, because {obstacle}"
+    return Diagnostic(FALLBACK_CODE, message, span, severity=Severity.WARNING)
+
+
+def _list_steps(script: ir.CompiledScript, job: str) -> list[tuple[ir.StepTask, Span]]:
+    return [
         (step_task(script, node.arrow), node.span)
         for node in nodes_of(script, job)
         if isinstance(node, ir.InvokeControl) and node.activity.leader and node.arrow is not None
-    )
-    return [(task.call, span, task.files is not None) for task, span in steps if task.call is not None]
+    ]
 
 
 def step_task(script: ir.CompiledScript, arrow: ir.ArrowPart) -> ir.StepTask:
     """The task of a Grid step."""
     numbered = _uses_randomness(script, arrow.call)
     call, captured = task_arrow(arrow.call, lambda job: _whole_job(script, job), numbered=numbered, with_files=True)
-    activities = [each.activity for each in activities_in(call)] if call else []
-    if call is None or not any(each.local for each in activities):
+    if call is None:
+        return ir.StepTask(None, captured, numbered, obstacle=_explain_leader(script, arrow.call))
+    activities = [each.activity for each in activities_in(call)]
+    if not any(each.local for each in activities):
         return ir.StepTask(call, captured, numbered)
     is_worth_sending = arrow.task is None or any(each.computes for each in activities)
-    # A numbered task would draw other random numbers than the script has drawn so far.
-    may_send = script.file_tasks and not numbered and not any(each.once for each in activities)
-    if is_worth_sending and may_send and (files := predict_files(script, call)):
-        return ir.StepTask(call, captured, files=files)
-    return ir.StepTask(arrow.task, arrow.captured)
+    if not is_worth_sending:
+        return ir.StepTask(arrow.task, arrow.captured)
+    files = _explain_unsent(script, activities, numbered=numbered) or predict_files(script, call)
+    if isinstance(files, str):
+        return ir.StepTask(arrow.task, arrow.captured, obstacle=files)
+    return ir.StepTask(call, captured, files=files)
+
+
+def _explain_unsent(script: ir.CompiledScript, activities: list[Activity], *, numbered: bool) -> str:
+    """Say why files cannot follow a task even if their paths are known; empty if they can."""
+    if numbered:  # it would draw other random numbers than the script has drawn so far
+        return "it uses both files and random numbers without a seed"
+    if once := next((each for each in activities if each.once), None):
+        return f"it uses files, and `{once.name}` must not run twice"
+    if not script.file_tasks or (not script.prepared_writes and any(each.prepares_write for each in activities)):
+        return "a device had an older meshwit when the job was submitted"
+    return ""
+
+
+def _explain_leader(script: ir.CompiledScript, call: ir.Expression) -> str:
+    """Say why the call after an arrow is no task."""
+    for node in nodes_in(call):
+        if isinstance(node, ir.InvokeControl):
+            return f"{name_call(script, node)} is not inside a job of its own"
+        for inner in nodes_of(script, node.job) if isinstance(node, ir.InvokeJob) else ():
+            if isinstance(inner, ir.Invoke | ir.InvokeControl) and _needs_leader(inner.activity):
+                is_tied = inner.activity.local or isinstance(inner, ir.InvokeControl)
+                need = "runs only on the leading device" if is_tied else "has its own requirements or limits"
+                return f"{name_call(script, inner)} {need}"
+    return "it draws random numbers without a seed, outside a job of its own"
 
 
 def _uses_randomness(script: ir.CompiledScript, call: ir.Expression) -> bool:

@@ -39,6 +39,7 @@ class StatementCompiler:
     def __init__(self, script: ir.CompiledScript, offer: Offer, meter: Meter, on_warning: OnWarning) -> None:
         self.script = script
         self.meter = meter
+        self._on_warning = on_warning
         self.expressions = ExpressionCompiler(offer, self, RunWarnings(script.text, on_warning), meter)
         self.offer = offer
         self._shared: list[frozenset[int]] = []
@@ -359,6 +360,7 @@ class StatementCompiler:
             self.script.offer,
             compile_apart=self._compile_separately,
             is_forwarded=lambda: node.span in self._forwarded_steps,
+            on_warning=self._on_warning,
         )
         driver = ControlDriver(node, self.meter, self.expressions.text, self.script.line_of, parts)
         drive = driver.drive if node.arrow is None else driver.drive_transform

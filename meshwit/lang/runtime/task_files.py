@@ -33,17 +33,24 @@ _Slots: TypeAlias = dict[int, ir.Expression | None]
 
 
 class _UnpredictableError(Exception):
-    pass
+    """Its message says why, for the author of the script."""
 
 
-def predict_files(script: ir.CompiledScript, task: ir.Expression) -> ir.TaskFiles | None:
-    """The files of a task; None if they cannot be predicted, or if anything that can fail follows a write."""
+def predict_files(script: ir.CompiledScript, task: ir.Expression) -> ir.TaskFiles | str:
+    """Return the files of a task, or the reason why they cannot follow it."""
     tracer = _Tracer(script)
     try:
         tracer.value(task, None)
-    except (_UnpredictableError, RecursionError):
-        return None
+    except _UnpredictableError as reason:
+        return str(reason)
+    except RecursionError:
+        return "its calls are nested too deeply"
     return ir.TaskFiles(tuple(tracer.reads), *tracer.writes)
+
+
+def name_call(script: ir.CompiledScript, call: ir.Invoke | ir.InvokeControl) -> str:
+    """Name a call and its line in a message."""
+    return f"`{call.activity.name}` in line {script.line_of(call.span)}"
 
 
 class _Tracer:
@@ -73,7 +80,8 @@ class _Tracer:
             self.writes and self.writes[0][0].activity.runs_program and isinstance(node, ir.MemberOf | ir.Convert)
         )
         if self.writes and _may_fail(node) and not reads_result:
-            raise _UnpredictableError  # a failed task writes nothing, but the script has asked for the file by now
+            # A failed task writes nothing, but the script has asked for the file by now.
+            raise _UnpredictableError(f"more work follows {name_call(self._script, self.writes[0][0])}")
         if isinstance(node, ir.Invoke) and node.activity.local:
             self._record_access(node, parts)
         known = [each for each in parts if each is not None]
@@ -101,21 +109,24 @@ class _Tracer:
         activity = call.activity
         if activity.runs_program:
             if any(each is None for each in arguments):
-                raise _UnpredictableError
+                raise _UnpredictableError(f"the arguments of {name_call(self._script, call)} are not known in advance")
             self.writes.append((call, ir.MakeArray(tuple(filter(None, arguments)), "Array")))
             return
+        if not activity.takes_sent_files:
+            raise _UnpredictableError(f"{name_call(self._script, call)} runs only on the leading device")
         names = (each.name for each in activity.forms[call.form].parameters)
         path = dict(zip(names, arguments, strict=False)).get(activity.writes if activity.deferrable else activity.reads)
         if path is None:
-            raise _UnpredictableError
+            raise _UnpredictableError(f"the path of {name_call(self._script, call)} is not known in advance")
         if activity.deferrable:
             self.writes.append((call, path))
         else:
             self.reads.append(path)
 
     def _require_no_files(self, part: object) -> None:
-        if any(isinstance(each, Activity) and each.local for each in nodes_in(part, self._script)):
-            raise _UnpredictableError
+        for node in nodes_in(part, self._script):
+            if isinstance(node, ir.Invoke | ir.InvokeControl) and node.activity.local:
+                raise _UnpredictableError(f"{name_call(self._script, node)} may be skipped or repeated")
 
 
 def _may_fail(node: ir.Expression) -> bool:
@@ -189,13 +200,18 @@ class ItemPaths:
                         break
         return [path for path in paths if type(path) is str]
 
-    def are_independent(self, items: Sequence[Any]) -> bool:
-        """True if every item writes its own file and none reads one of these, so that tasks can safely run twice."""
+    def find_dependence(self, items: Sequence[Any]) -> str:
+        """Say why tasks cannot safely run twice; empty if every item writes its own file and none reads one."""
         written, read = self.written_by(items), self.read_by(items)
-        if not all(map(_is_canonical, (*written, *read))):
-            return False
-        names = set(map(_fold_name, written))
-        return len(names) == len(written) and names.isdisjoint(map(_fold_name, read))
+        for path in (*written, *read):
+            if not _is_canonical(path):
+                return f'"{path}" is not a plain relative path'
+        names: set[str] = set()
+        for path in written:
+            if (name := _fold_name(path)) in names:
+                return f'several items may write "{path}"'
+            names.add(name)
+        return next((f'it both reads and writes "{path}"' for path in read if _fold_name(path) in names), "")
 
 
 def _fold_name(path: str) -> str:

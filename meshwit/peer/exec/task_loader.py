@@ -380,7 +380,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     function = load_wrapped(
         sent["task"],
         sent["captured"],
-        _workshop.registry.offer,
+        _workshop.registry,
         function_of,
         context,
         _workshop,

@@ -13,12 +13,12 @@ from meshwit.files.access_log import TASK_ENTRIES
 from meshwit.files.received_files import DEFERRED_WRITE, PREPARED_RUN
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.exception_messages import exception_message, type_name
-from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import Grouping
 from meshwit.lang.runtime.partial_sums import Total
 from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.lang.value_text import short_text
 from meshwit.plugins.context import Context
+from meshwit.plugins.registry import Registry
 
 Task: TypeAlias = Callable[[Any], Any]
 TOTAL_BYTES_MAX: Final = 4096
@@ -29,12 +29,13 @@ _TOTAL: Final = "application/x-meshwit-total"
 def load_wrapped(
     packed: list[Any],
     captured: list[Any],
-    offer: Offer,
+    registry: Registry,
     function_of: Callable[[str, int], Callable[..., Any]],
     context: Context,
     codec: Codec,
 ) -> Task:
     """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files, groups or columns."""
+    offer = registry.offer
     if packed[0] != "wrapped":
         return load_task(packed, captured, offer, function_of)
     _, inner, has_files, grouping = packed
@@ -47,10 +48,11 @@ def load_wrapped(
         if not activity.deferrable:
             return function_of(name, form)
         at = [each.name for each in activity.forms[form].parameters].index(activity.writes)
+        code = registry.implementations[activity.name, form]
 
         def defer(*arguments: Any) -> Any:
-            writes.append(list(arguments))
-            return arguments[at]
+            writes.append(list(code.prepare(context, *arguments) if code.prepare else arguments))
+            return arguments[at] if code.returns else None
 
         return defer
 

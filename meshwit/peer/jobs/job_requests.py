@@ -24,7 +24,7 @@ from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used
 from meshwit.lang.runtime.item_calls import item_call
-from meshwit.lang.runtime.job_tasks import grid_tasks
+from meshwit.lang.runtime.job_tasks import grid_tasks, list_fallbacks
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
@@ -286,6 +286,10 @@ class JobRequests:
         script = await self._compile(asked)
         job = asked.job or next(iter(script.jobs))
         leader_service = self.engine.leader_service
+        workers = leader_service.workers.values()
+        script = script.with_file_tasks(
+            all(worker.takes_files for worker in workers), all(worker.prepares_writes for worker in workers)
+        )
         lines: list[str] = []
         for task, span, sends_files in grid_tasks(script, job):
             activities = [call.activity for call in activities_in(task)]
@@ -303,6 +307,7 @@ class JobRequests:
                 self.codec.encode_with_blobs(list(asked.arguments)),
                 asked.roots,
             )
+        lines += [f"line {script.line_of(found.span)}: {found.message}" for found in list_fallbacks(script, job)]
         visible = [each for each in self.known_jobs.views(job) if asked.guest in ("", each.guest)]
         last = last_run(visible, asked.filename, job)
         free = shutil.disk_usage(self.engine.blobs.folder).free

@@ -26,6 +26,7 @@ from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.offer import reads_table
 from meshwit.lang.runtime.job_tasks import grid_tasks
+from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.model.delivery import JobKind
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
@@ -46,6 +47,7 @@ from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.package_versions import (
     DELIVERY,
+    PREPARED_WRITES,
     RECORDS_FORMAT_2,
     describe_mismatch,
     installed_software,
@@ -117,7 +119,7 @@ class ReplicatedJobs:
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = installed_software(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY
+        self._software = installed_software(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY | PREPARED_WRITES
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -198,9 +200,14 @@ class ReplicatedJobs:
         names = names_used(script, job)
         is_each = safety.delivery is not None and safety.delivery.kind == JobKind.EACH
         file_tasks = is_each or all(each.takes_files for each in self._leader_service.workers.values())
+        prepared_writes = all(each.prepares_writes for each in self._leader_service.workers.values())
+        script = script.with_file_tasks(file_tasks, prepared_writes)
         used = [each for name in names if (each := script.offer.activities.get(name))]
         has_new_records = any(map(reads_table, used)) or (
             any(each.takes_sent_files for each in used) and any(sends for *_, sends in grid_tasks(script, job))
+        )
+        has_prepared_writes = any(each.prepares_write for each in used) and any(
+            call.activity.prepares_write for task, *_ in grid_tasks(script, job) for call in activities_in(task)
         )
         terms = safety.delivery
         needs = parse_needs(queue, tasks_per_slot=terms.tasks_per_slot if terms else 0)
@@ -223,8 +230,10 @@ class ReplicatedJobs:
             software=required_software(names, self._leader_service.owners)
             | {"meshwit": meshwit.__version__}
             | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {})
+            | (PREPARED_WRITES if has_prepared_writes else {})
             | (DELIVERY if needs or needs_delivery else {}),
             file_tasks=file_tasks,
+            prepared_writes=prepared_writes,
             title=queue.title,
             priority=queue.priority,
             borrow=queue.borrow,
@@ -247,7 +256,7 @@ class ReplicatedJobs:
         roots: tuple[Path, ...] = (),
     ) -> RunningJob:
         """Lead a new job by its specification; `buffers` are those of the arguments."""
-        script = script.with_file_tasks(spec.file_tasks)
+        script = script.with_file_tasks(spec.file_tasks, spec.prepared_writes)
         defaults = self._settings_of(spec)
         leader = self._leader_service.leader_of(
             script,
@@ -355,7 +364,9 @@ class ReplicatedJobs:
         prepared = self._prepared.pop(spec.id, None)
         if isinstance(prepared, ScriptError):
             raise prepared
-        return (prepared or self._compile_script(spec.text, spec.filename)).with_file_tasks(spec.file_tasks)
+        return (prepared or self._compile_script(spec.text, spec.filename)).with_file_tasks(
+            spec.file_tasks, spec.prepared_writes
+        )
 
     def check_leadable(self, spec: JobSpec) -> ir.CompiledScript:
         """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""

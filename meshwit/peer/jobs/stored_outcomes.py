@@ -105,7 +105,8 @@ def _replay_outcome(
 ) -> _Read:
     assert replay.end is not None
     try:
-        compiled, job = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks), spec.id
+        job = spec.id
+        compiled = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks, spec.prepared_writes)
     except ScriptError as reason:
         raise LookupError(str(reason)) from None
     arguments = runtime.codec.decode(spec.arguments.header, buffers)

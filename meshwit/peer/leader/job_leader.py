@@ -31,6 +31,7 @@ from meshwit.lang.runtime.commands import (
 )
 from meshwit.lang.runtime.forwarded_results import decode_or_null
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
+from meshwit.lang.runtime.job_tasks import FALLBACK_CODE
 from meshwit.lang.value_text import short_text
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
@@ -83,6 +84,7 @@ class JobLeader(Leader):
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
+        fallbacks: by line, why a Grid step was not distributed as whole items.
     """
 
     def __init__(
@@ -111,6 +113,7 @@ class JobLeader(Leader):
         self.all_arguments = format_all_arguments(arguments)
         self.timeline = Timeline()
         self.questions: list[Question] = []
+        self.fallbacks: dict[int, str] = {}
         self._interpreter = Interpreter(compiled, job, arguments, limits=limits)
         self._clock = clock
         self.folder = folder
@@ -390,6 +393,8 @@ class JobLeader(Leader):
                 self._trace(request, now)
             case Diagnostic():
                 line, at = self.script.line_of(request.span), self.elapsed(now)
+                if request.code == FALLBACK_CODE:
+                    self.fallbacks[line] = request.message
                 self._notify(
                     events.WarningFound(request.code, request.message, request.help, line, request.span, at=at)
                 )

@@ -83,6 +83,11 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
         return (self.controllers or {}).get("meshwit.plugins.files:Files") != "0.1.0"
 
     @property
+    def prepares_writes(self) -> bool:
+        """False for a peer up to version 0.1.2, which refuses tasks with an `Activity.prepares_write`."""
+        return (self.controllers or {}).get("meshwit.plugins.files:Files") not in ("0.1.0", "0.1.1", "0.1.2")
+
+    @property
     def offered(self) -> Mapping[str, object] | None:
         """Its capabilities, plus `mine`, `home` and `runs_code`, which only the leader can decide."""
         if self.capabilities is None:

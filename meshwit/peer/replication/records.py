@@ -232,6 +232,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     needs: StreamNeeds | None = None
     plan: str = ""
     after: str = ""
+    prepared_writes: bool = False
+    """See `Program.prepared_writes`."""
 
     @property
     def origin(self) -> str:

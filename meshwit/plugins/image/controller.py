@@ -121,6 +121,26 @@ _HINTS = Hints(
 )
 
 
+def _find_format(path: str) -> str:
+    kind = _FORMATS.get(PurePath(path).suffix.lower())
+    if kind is None:
+        raise ValueError(f'"{path}" does not have the extension of a writable image format: {", ".join(_FORMATS)}')
+    return kind
+
+
+def _encode_for(path: str, image: BlobHandle, quality: int | None) -> BlobHandle | bytes:
+    kind = _find_format(path)
+    is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
+    return image if is_ready else encode_image(_load_for_format(kind, image), kind, quality)
+
+
+def _prepare_save(context: Context, image: BlobHandle, path: str, quality: int | None = None) -> list[Any]:
+    content = _encode_for(path, image, quality)
+    if isinstance(content, bytes):
+        content = context.blobs.put(content, MEDIA_TYPES[_find_format(path)])
+    return [content, path, None]
+
+
 class Images(Controller):
     """Images: reading, resizing, filters, formats and contact sheets. Results are PNG unless converted.
 
@@ -454,7 +474,7 @@ class Images(Controller):
         whole.info = joined_info([each.info for each in pictures])
         return whole
 
-    @activity(local=True, effect=True, writes="path")
+    @activity(local=True, effect=True, writes="path", deferrable=True, prepare=_prepare_save)
     def Save(self, context: Context, image: Image, path: String, quality: Int | None = None) -> None:
         """Writes the image to a file on the leading device, in the format given by its extension.
 
@@ -463,11 +483,7 @@ class Images(Controller):
         since. Other files are replaced, with a note if their content changes. The rest of the folder is untouched.
         `quality` works as in `Image.Convert`.
         """
-        kind = _FORMATS.get(PurePath(path).suffix.lower())
-        if kind is None:
-            raise ValueError(f'"{path}" does not have the extension of a writable image format: {", ".join(_FORMATS)}')
-        is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
-        content = image if is_ready else encode_image(_load_for_format(kind, image), kind, quality)
+        content = _encode_for(path, image, quality)
         save(context, path, content, lambda file, was: overwrite_guard.preserve_photo(context, file, path, image, was))
 
 

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
-from meshwit.blob import size_text
+from meshwit.blob import Blob, size_text
 from meshwit.codec import ColumnTable
 from meshwit.lang.hints.controller_hints import Hints
 from meshwit.lang.map_key_matching import known_name
@@ -55,6 +55,60 @@ _HINTS = Hints(
         "Table.Read": "readcsv loadcsv csv readexcel readtable",
     }
 )
+
+
+def _is_workbook(path: str) -> bool:
+    return Path(path).suffix.lower() == ".xlsx"
+
+
+def _normalize_rows(path: str, rows: Rows) -> tuple[list[str], Rows]:
+    """Return the columns and the rows as they are written to this file."""
+    kind = Path(path).suffix.lower()
+    given = columns_of(rows)
+    rows = without_nan(rows if kind in (*_LINES, ".json") else unify_column_names(rows))
+    names = columns_of(rows)
+    for name in sorted({*given} - {*names}):
+        warn(
+            "column-replaced",
+            f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"',
+        )
+    if not rows:
+        warn("table-empty", f'"{path}" is empty: a table without rows has no columns either')
+    return names, rows
+
+
+def _encode_table(path: str, rows: Rows, separator: str, decimal: str, plain: bool) -> bytes:
+    kind = Path(path).suffix.lower()
+    names, rows = _normalize_rows(path, rows)
+    if kind == ".parquet":
+        return binary_tables.parquet_bytes(binary_tables.arrow_table(rows, path))
+    if kind in _LINES:
+        return "".join(f"{_json(row)}\n" for row in rows).encode()
+    if kind == ".json":
+        return f"{_json(rows, indent=2)}\n".encode()
+    if kind not in _SEPARATORS:
+        raise ValueError(f'"{path}": a table is written as .csv, .tsv, .jsonl, .json, .parquet or .xlsx')
+    if separator and (len(separator) > 1 or separator in '"\r\n'):
+        raise ValueError(f"{describe(separator)} cannot separate the values of a table: write one character")
+    cells.spelling_of(decimal, "")
+    if decimal == (separator or _SEPARATORS[kind]):
+        raise ValueError('a comma cannot be both the decimal point and the separator: add `separator: ";"`')
+    text = format_table(names, cells_of(names, rows), separator or _SEPARATORS[kind], decimal, plain=plain)
+    return text.encode("utf-8" if plain else "utf-8-sig")  # spreadsheets need the BOM
+
+
+def _prepare_write(
+    context: Context,
+    path: str,
+    rows: Rows,
+    separator: str = "",
+    decimal: str = ".",
+    plain: bool = False,
+    sheet: str = "",
+) -> list[Any]:
+    if _is_workbook(path):  # it takes the name of its sheet from the file that it replaces
+        return [path, rows, separator, decimal, plain, sheet]
+    return [path, context.blobs.put(_encode_table(path, rows, separator, decimal, plain))]
 
 
 class Tables(Controller):
@@ -125,7 +179,7 @@ class Tables(Controller):
         spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
         return csv_parsing.read_text(text, "the text", spelling, header=header).rows()
 
-    @activity(local=True, effect=True, writes="path")
+    @activity(local=True, effect=True, writes="path", deferrable=True, prepare=_prepare_write)
     def Write(
         self,
         context: Context,
@@ -144,41 +198,17 @@ class Tables(Controller):
         renamed to `NAME.own1.xlsx`. The workbook has one sheet, which keeps its name unless `sheet` is given. NaN is
         written as an empty cell.
         """
-        kind = Path(path).suffix.lower()
-        given = columns_of(rows)
-        rows = without_nan(rows if kind in (*_LINES, ".json") else unify_column_names(rows))
-        names = columns_of(rows)
-        for name in sorted({*given} - {*names}):
-            warn(
-                "column-replaced",
-                f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"',
-            )
-        if not rows:
-            warn("table-empty", f'"{path}" is empty: a table without rows has no columns either')
-        if kind == ".parquet":
-            return save(context, path, binary_tables.parquet_bytes(binary_tables.arrow_table(rows, path)))
-        if kind == ".xlsx":
-            book = io.BytesIO()
-            spreadsheets.write_sheet(book, names, cells_of(names, rows), sheet, resolve_inside(context, path))
-            return save(
-                context,
-                path,
-                book.getvalue(),
-                lambda file, _: spreadsheets.preserve_workbook(context, file, path, sheet),
-            )
-        if kind in _LINES:
-            return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
-        if kind == ".json":
-            return save(context, path, f"{_json(rows, indent=2)}\n".encode())
-        if kind not in _SEPARATORS:
-            raise ValueError(f'"{path}": a table is written as .csv, .tsv, .jsonl, .json, .parquet or .xlsx')
-        if separator and (len(separator) > 1 or separator in '"\r\n'):
-            raise ValueError(f"{describe(separator)} cannot separate the values of a table: write one character")
-        cells.spelling_of(decimal, "")
-        if decimal == (separator or _SEPARATORS[kind]):
-            raise ValueError('a comma cannot be both the decimal point and the separator: add `separator: ";"`')
-        text = format_table(names, cells_of(names, rows), separator or _SEPARATORS[kind], decimal, plain=plain)
-        return save(context, path, text.encode("utf-8" if plain else "utf-8-sig"))  # spreadsheets need the BOM
+        given: Rows | Blob = rows
+        if isinstance(given, Blob):  # a task has encoded the rows
+            return save(context, path, given)
+        if not _is_workbook(path):
+            return save(context, path, _encode_table(path, rows, separator, decimal, plain))
+        names, rows = _normalize_rows(path, rows)
+        book = io.BytesIO()
+        spreadsheets.write_sheet(book, names, cells_of(names, rows), sheet, resolve_inside(context, path))
+        return save(
+            context, path, book.getvalue(), lambda file, _: spreadsheets.preserve_workbook(context, file, path, sheet)
+        )
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Select(self, rows: Rows, columns: StringCollection) -> Rows:

@@ -51,6 +51,20 @@ def _bytes_of(video: Any, *_: Any) -> float:
     return float(video.size)
 
 
+def _check_extension(video: Any, path: str) -> None:
+    endings = _SUFFIXES.get(video.media_type, (video.suffix,))
+    if PurePath(path).suffix.lower() not in endings:
+        raise ValueError(
+            f'"{path}" does not have the extension of a file of type {video.media_type}: {", ".join(endings)}'
+        )
+
+
+def _prepare_save(_context: Context, video: Any, path: str) -> list[Any]:
+    """Fail before a video that cannot be saved travels to the leader."""
+    _check_extension(video, path)
+    return [video, path]
+
+
 class Videos(Controller):
     """Videos: compose from images, split into frames, trim, join and convert.
 
@@ -192,16 +206,12 @@ class Videos(Controller):
         """The video in a blob, for example from `Files.Read`; fails if it is corrupt or not a video."""
         return blob.retyped(decoding.identify(blob))
 
-    @activity(local=True, effect=True, writes="path")
+    @activity(local=True, effect=True, writes="path", deferrable=True, prepare=_prepare_save)
     def Save(self, context: Context, video: Video, path: String) -> None:
         """Writes the video to a file on the leading device; the extension must match its format.
 
         An existing file is replaced. A different camera original is first renamed to `NAME.own1.mp4`, as is a result
         that was edited since. The video's own original is kept as `NAME.mp4_original`.
         """
-        endings = _SUFFIXES.get(video.media_type, (video.suffix,))
-        if PurePath(path).suffix.lower() not in endings:
-            raise ValueError(
-                f'"{path}" does not have the extension of a file of type {video.media_type}: {", ".join(endings)}'
-            )
+        _check_extension(video, path)
         save(context, path, video, lambda file, was: overwrite_guard.preserve_video(context, file, path, video, was))

@@ -96,7 +96,7 @@ class HostedLeader:
     """Is stored in `runtime.objects` under `key`, and a large outcome under `-key`.
 
     Args:
-        script: source, file name, job name and `Program.file_tasks`.
+        script: source, file name, job name, `Program.file_tasks` and `Program.prepared_writes`.
         experience: the peer's pickled `PeerSpeeds` and `ItemDurations`.
         options: further arguments of `JobLeader`.
     """
@@ -106,7 +106,7 @@ class HostedLeader:
         runtime: ScriptRuntime,
         key: int,
         me: PeerId,
-        script: tuple[str, str, str, bool],
+        script: tuple[str, str, str, bool, bool],
         arguments: EncodedValue,
         experience: bytes,
         options: dict[str, Any],
@@ -116,11 +116,11 @@ class HostedLeader:
         self._origins = BlobOrigins()
         self._sent_tasks: set[int] = set()
         self._inline: deque[RunInline] = deque()
-        text, filename, job, file_tasks = script
+        text, filename, job, file_tasks, prepared_writes = script
         assert runtime.blobs is not None
         folder = TaskFolder(runtime.registry, runtime.blobs)
         self._leader = JobLeader(
-            runtime.compile(text, filename).with_file_tasks(file_tasks),
+            runtime.compile(text, filename).with_file_tasks(file_tasks, prepared_writes),
             job,
             self._codec.decode(arguments.header, arguments.buffers),
             workers=(),

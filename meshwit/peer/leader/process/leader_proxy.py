@@ -102,7 +102,7 @@ class LeaderProxy:
             create_leader,
             self._key,
             me,
-            (script.text, script.filename, job, script.file_tasks),
+            (script.text, script.filename, job, script.file_tasks, script.prepared_writes),
             self._codec.encode_with_blobs(list(arguments)),
             pickle.dumps((speeds, durations)),
             options,

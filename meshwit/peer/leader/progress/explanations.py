@@ -41,6 +41,8 @@ def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
             lines.append(f"  {names.get(peer, peer)}: {count} item{'s' if count != 1 else ''}")
         lines += [f"  {names.get(peer, peer)}: none, others were expected to finish each sooner" for peer in step.idle]
         lines += [f"  without {name}: {reason}" for name, reason in step.left_out.items()]
+    if isinstance(leader, JobLeader):
+        lines += [f"line {line}: {message}" for line, message in leader.fallbacks.items()]
     return lines or ["it has run no Grid step, or none since a takeover"]
 
 
