@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.lang.control import Failure
+from meshwit.model.time_account import TimeAccount
 
 EPOCH_BITS: Final = 32
 
@@ -311,7 +312,9 @@ class JobHeld(Event, frozen=True, tag="held"):
 
 
 class Completed(Event, frozen=True, tag="completed"):
-    """The job ended successfully; last event."""
+    """The job ended successfully; last event. `times` is None if it ran no task, or an older release led it."""
+
+    times: TimeAccount | None = None
 
 
 StreamEvent: TypeAlias = Printed | PeersLeftOut | Borrowed

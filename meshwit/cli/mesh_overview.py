@@ -20,7 +20,7 @@ from meshwit.client.connection.control_client import find_all
 from meshwit.client.device.local_peer import connect_to_peer
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.local_fallback_notice import format_notices
-from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
+from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some, one_line
 from meshwit.peer.control.views import UNFINISHED, JobView, MeshView, PeerView
 
 JOBS_SHOWN: Final = 8
@@ -80,6 +80,8 @@ def _list_warnings(mesh: MeshView, peers: Sequence[PeerView], jobs: Sequence[Job
     for job in jobs:
         if job.state in ("held", "interrupted"):
             yield f"{sanitize_name(job.title or job.name)} is {job.state}: meshwit status {sanitize_name(job.id)}"
+        elif job.overdue:
+            yield f"in {sanitize_name(job.label)}, {one_line(job.overdue, 300)}: meshwit items {sanitize_name(job.id)}"
         elif job.undelivered and not job.is_arriving:
             yield (
                 f"{sanitize_name(job.title or job.name)} has undelivered results: "

@@ -25,7 +25,7 @@ import { callApi, follow, hasAccessLevel, poll } from './peer.js';
 import { resultGrid, resultSections } from './results.js';
 import { sharesSection } from './shares.js';
 import { setDraft } from './start.js';
-import { timelineSection } from './timeline.js';
+import { listRunning, timelineSection } from './timeline.js';
 import {
   formatCount,
   formatDay,
@@ -49,9 +49,10 @@ export function jobView(redraw, shared, id, place) {
     hasOwnScript: () => hasOwnScript(view),
     hasTimeline: () =>
       view !== null &&
-      !view.program &&
+      (!view.program || view.has_timeline) &&
       (ACTIVE_STATES.includes(view.state) || (ENDED_STATES.includes(view.state) && view.elapsed_s > 0)),
     noun: () => nounOf(view),
+    runningItems: () => (ACTIVE_STATES.includes(view.state) ? listRunning(id) : []),
     number: (index) => numberOf(view, labels, index),
     item: (index) => `${nounOf(view)} ${names.number(index)}`,
     activity: (name) => (hasOwnScript(view) ? name : ''),
@@ -259,7 +260,9 @@ export function jobView(redraw, shared, id, place) {
   function notes() {
     const mayRetry = view.program && view.kind === 'each' && view.failed && !ACTIVE_STATES.includes(view.state);
     const retry = `To retry the failed runs, run “meshwit resume ${id}” on ${view.submitter}`;
-    return [deliveryText(view), view.note, mayRetry && !view.note && retry].filter(Boolean);
+    return [deliveryText(view), view.note, view.overdue, view.time_summary, mayRetry && !view.note && retry].filter(
+      Boolean,
+    );
   }
 
   /** The results to show. The variables of a generated script are not the user's, except for a render's files. */

@@ -120,6 +120,7 @@ const emptyState = () =>
 /** True if a job awaits a decision, or failed recently and no later run has superseded it. */
 function needsAttention(job, all) {
   if (['held', 'interrupted'].includes(job.state) || isOverdue(job) || hasDeliveryFailed(job)) return true;
+  if (job.overdue) return true;
   const isRecent = now() - job.started - job.elapsed_s < RECENT_FAILURE_S;
   const isSuperseded = () =>
     all.some((other) => other.started > job.started && isSameWork(other, job) && !hasFailures(other));
@@ -177,7 +178,7 @@ const attentionRow = (job) =>
     { key: job.id, href: jobAddress(job) },
     stateIcon(hasFailures(job) ? 'failed' : job.state),
     h('span.name', null, titleOf(job)),
-    h('span.what', null, hasDeliveryFailed(job) ? job.note : ATTENTION_REASONS[job.state](job)),
+    h('span.what', null, hasDeliveryFailed(job) ? job.note : job.overdue || ATTENTION_REASONS[job.state](job)),
     fileName(job),
   );
 

@@ -15,11 +15,48 @@ const SLOW_SHOWN = 8;
 const STEPS_S = [0.1, 0.5, 1, 5, 10, 30, 60, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600, 86400, 7 * 86400];
 const DARK = matchMedia('(prefers-color-scheme: dark)');
 const KINDS = ['done', 'failed', 'another attempt was quicker'];
+/** The kinds of lost time, by their numbers. Each has a colour in the style sheet. */
+const PHASES = [
+  { name: 'start-up', style: 'startup' },
+  { name: 'transfer', style: 'transfer' },
+  { name: 'repeats', style: 'repeated' },
+];
+const RUNNING_MAX = 1000;
+/** A slot may begin its next item this long before the result of the last one has arrived. */
+const OVERLAP_S = 1;
+
+/** The running items of a job; none while its leader cannot list them. */
+export const listRunning = (id) =>
+  requestJob(id, 'items', { state: 'running', limit: RUNNING_MAX }).then(
+    (page) => page.items,
+    () => [],
+  );
+
+/** Gives each running item a free lane of its device, and adds lanes to the view as needed. */
+function placeRunning(view, items) {
+  const ends = view.lanes.map(() => 0);
+  for (const [lane, from, length] of view.bars) ends[lane] = Math.max(ends[lane], from + length);
+  return [...items]
+    .sort((a, b) => b.seconds - a.seconds)
+    .map((item) => {
+      const from = Math.max(0, view.length_s - item.seconds);
+      const own = [...view.lanes.keys()].filter((lane) => view.lanes[lane].peer === item.device);
+      let [lane] = own.filter((other) => ends[other] <= from + OVERLAP_S).sort((a, b) => ends[a] - ends[b]);
+      if (lane === undefined) {
+        const worker = 1 + Math.max(-1, ...own.map((other) => view.lanes[other].worker));
+        lane = view.lanes.push({ peer: item.device, worker }) - 1;
+        if (view.cells.length) view.cells.push('0');
+      }
+      ends[lane] = Infinity;
+      return { ...item, lane, from };
+    });
+}
 
 /**
  * `startTime` returns the job's start time, in seconds since 1970. `endOf` returns its duration once it has ended.
  * `attempts` is filled by activity and item.
- * `job` has `hasTimeline()`, and the names `noun()`, `item(index)` and `activity(name)`, which may be ''.
+ * `job` has `hasTimeline()`, `runningItems()`, and the names `noun()`, `item(index)` and `activity(name)`,
+ * which may be ''.
  */
 export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
   let view = null;
@@ -33,7 +70,9 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
     requestCount += 1;
     const requestNumber = requestCount;
     const found = await requestJob(id, 'timeline', { begin_s: begin, end_s: end, columns: 400 });
+    const runningItems = await job.runningItems();
     if (requestNumber !== requestCount) return;
+    const running = placeRunning(found, runningItems);
     const order = found.lanes
       .map((_, lane) => lane)
       .sort(
@@ -46,6 +85,10 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
       lanes: order.map((lane) => found.lanes[lane]),
       cells: found.cells.length ? order.map((lane) => found.cells[lane]) : [],
       bars: found.bars.map(([lane, ...rest]) => [rows.get(lane), ...rest]),
+      phases: found.phases.map(([lane, ...rest]) => [rows.get(lane), ...rest]),
+      running: running
+        .filter((item) => item.from <= found.end_s)
+        .map((item) => ({ ...item, lane: rows.get(item.lane) })),
     };
     for (const [lane, , length, activity, first, items] of found.bars.filter((bar) => !bar[6]))
       for (let item = first; item < Math.min(first + items, ATTEMPTS_MAX); item += 1)
@@ -121,12 +164,20 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
     const at = timeAt(event);
     const place = view.lanes[lane];
     if (!place || event.offsetX < LABELS_WIDTH) return '';
-    const bar = view.bars.find(([on, from, length]) => on === lane && from <= at && at <= from + length);
+    const running = view.running.find((item) => item.lane === lane && item.from <= at);
+    if (running) {
+      const state = running.overdue ? 'overdue' : 'running';
+      return `${job.noun()} ${running.number}: ${state}, ${formatDuration(running.seconds)} on ${place.peer}`;
+    }
+    const isHit = ([on, from, length]) => on === lane && from <= at && at <= from + length;
+    const [bar, phase] = [view.bars.find(isHit), view.phases.find(isHit)];
+    const loss = phase ? `${PHASES[phase[3]]?.name}: ${formatDuration(phase[2])}` : '';
+    if (!bar && loss) return `${loss} on ${place.peer}`;
     if (!bar) return `${place.peer}, slot ${place.worker}, ${formatTimeWithSeconds(startTime() + at)}`;
     const [, , length, activity, item, items, kind] = bar;
     const what = items > 1 ? `${formatCount(items, job.noun())} from ${job.item(item)}` : job.item(item);
     const name = [job.activity(view.activities[activity]), what].filter(Boolean).join(', ');
-    return `${name}: ${KINDS[kind]}, ${formatDuration(length)} on ${place.peer}`;
+    return `${name}: ${KINDS[kind]}, ${formatDuration(length)} on ${place.peer}${loss && `; ${loss}`}`;
   }
 
   function paint() {
@@ -183,6 +234,21 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
       context.fillRect(left, AXIS_HEIGHT + row * lane + gap, barWidth, Math.max(1, lane - 2 - 2 * gap));
     }
     context.globalAlpha = 1;
+    const outline = (row, from, to) => {
+      const left = Math.max(LABELS_WIDTH, x(from));
+      const gap = lane < 10 ? 0 : 3;
+      const top = AXIS_HEIGHT + row * lane + gap;
+      return [left, top, Math.max(1, Math.min(width, x(to)) - left), Math.max(1, lane - 2 - 2 * gap)];
+    };
+    for (const [row, from, length, kind] of view.phases) {
+      context.fillStyle = colour(PHASES[kind]?.style);
+      context.fillRect(...outline(row, from, from + length));
+    }
+    for (const item of view.running) {
+      context.strokeStyle = colour(item.overdue ? 'bad' : 'accent');
+      context.lineWidth = item.overdue ? 2 : 1;
+      context.strokeRect(...outline(item.lane, item.from, view.length_s));
+    }
     for (const [at] of view.marks.filter((mark) => mark[0] >= view.begin_s && mark[0] <= view.end_s)) {
       context.fillStyle = colour('bad');
       context.fillRect(x(at), AXIS_HEIGHT - 8, 2, height);
@@ -247,6 +313,8 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
         h('span.done', null, 'done'),
         h('span.failed', null, 'failed'),
         h('span.surplus', null, 'another attempt was quicker'),
+        PHASES.map(({ name, style }) => h(`span.${style}`, null, name)),
+        view.running.length ? h('span.unfinished', null, 'running') : null,
         view.cells.length ? `shade: how busy, for ${formatCount(view.count, 'attempt')}` : null,
       ),
       view.marks.length
@@ -277,7 +345,7 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
     const rows = new Map();
     const length = view.end_s - view.begin_s;
     view.lanes.forEach(({ peer }, row) => {
-      const totals = rows.get(peer) ?? { slots: 0, busy: 0, done: 0, failed: 0 };
+      const totals = rows.get(peer) ?? { slots: 0, busy: 0, done: 0, failed: 0, running: 0, lost: PHASES.map(() => 0) };
       const bars = view.bars.filter((bar) => bar[0] === row);
       const cells = view.cells[row];
       totals.slots += 1;
@@ -286,6 +354,11 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
         : bars.reduce((sum, bar) => sum + bar[2], 0) / length;
       totals.done += bars.filter((bar) => bar[6] === 0).reduce((sum, bar) => sum + bar[5], 0);
       totals.failed += bars.filter((bar) => bar[6] === 1).length;
+      for (const item of view.running.filter(({ lane }) => lane === row)) {
+        totals.running += 1;
+        totals.busy += (view.end_s - Math.max(view.begin_s, item.from)) / length;
+      }
+      for (const [, , seconds, kind] of view.phases.filter(([lane]) => lane === row)) totals.lost[kind] += seconds;
       rows.set(peer, totals);
     });
     const isCounted = !view.cells.length;
@@ -298,7 +371,7 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
         h(
           'tr',
           null,
-          ['device', 'slots', 'busy', isCounted && 'done', 'failed']
+          ['device', 'slots', 'busy', isCounted && 'done', 'failed', 'running', ...PHASES.map(({ name }) => name)]
             .filter(Boolean)
             .map((name) => h('th', { scope: 'col' }, name)),
         ),
@@ -306,7 +379,7 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
       h(
         'tbody',
         null,
-        [...rows].map(([peer, { slots, busy, done, failed }]) =>
+        [...rows].map(([peer, { slots, busy, done, failed, running, lost }]) =>
           h(
             'tr',
             { key: peer },
@@ -315,6 +388,8 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
             h('td', null, `${Math.min(100, Math.round((100 * busy) / slots))} %`),
             isCounted ? h('td', null, formatNumber(done)) : null,
             h('td', null, formatNumber(failed)),
+            h('td', null, formatNumber(running)),
+            lost.map((seconds) => h('td', null, formatDuration(seconds / slots))),
           ),
         ),
       ),

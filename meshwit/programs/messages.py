@@ -141,6 +141,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         missing_locales: the caller's locales that the device replaced by a neutral one.
         is_unguarded: it ran in a view on another device that does not notice connections to `localhost`.
         is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
+        stalled_s: the part of `seconds` in which its view waited for files.
     """
 
     exit_code: int = 0
@@ -166,6 +167,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     inputs: InputTrace | None = None
     is_unguarded: bool = False
     is_borrowed: bool = False
+    stalled_s: float = 0.0
 
     @property
     def status(self) -> int:

@@ -183,6 +183,7 @@ class _KeptView:
             changes=changes,
             observations=observed,
             inputs=inputs,
+            stalled_s=self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0,
             signal=0 if faulted.is_set() else reply.signal,
             is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,
         )

@@ -18,6 +18,7 @@ from meshwit import events
 from meshwit.lang.control import Failure
 from meshwit.model.activity_warnings import LOG_CODE
 from meshwit.model.display_text import count_text, one_line
+from meshwit.model.time_account import TimeAccount
 from meshwit.reporting.borrowed_work import BorrowedWork
 from meshwit.reporting.warning_groups import WarningGroups
 
@@ -48,6 +49,7 @@ class JobIncidents:
         ambiguity: why this may not be the latest run or outcome; empty if it is.
         notes: what activities printed; `notes_count` is the number of all.
         left_out: peers that did no work for an activity, or stopped to, with the reason.
+        times: where the time went, once the job has completed.
     """
 
     def __init__(self) -> None:
@@ -67,6 +69,7 @@ class JobIncidents:
         self.notes: list[events.Printed] = []
         self.notes_count = 0
         self.ambiguity = ""
+        self.times: TimeAccount | None = None
         self.borrowed = BorrowedWork()
         self.warnings: dict[tuple[tuple[int, int], str], events.WarningFound] = {}
 
@@ -104,6 +107,8 @@ class JobIncidents:
                 }
             case events.Borrowed():
                 self.borrowed.note(event)
+            case events.Completed(times=times):
+                self.times = times
             case events.FilesRead():
                 self.read = event
             case events.EarlierRunFound(job=job):

@@ -111,7 +111,11 @@ class Visit:
         self.look("running")
         self.look_at_lists("running", jobs="started ", queue="Priority", devices="Drain")
         expect(self.row).to_contain_text(re.compile(r"overdue.*d\d.*\d+ s.*Requeue"), **PATIENCE)
+        expect(self.page.locator(".heading.job")).to_contain_text(re.compile(r"103.* is overdue"), **PATIENCE)
+        if self.kind != "attached-map":
+            expect(self.page.locator(".legend .unfinished")).to_be_visible(**PATIENCE)
         self.look("stuck")
+        self.look_at_lists("stuck", jobs="is overdue")
         self.row.get_by_role("button", name="Skip").click()
         self.page.get_by_role("dialog").get_by_role("button", name="Skip").click()
         self.await_state("completed")

@@ -32,6 +32,8 @@ def explain(
 ) -> None:
     """Explain why a job is waiting, or why a Grid item ran where it did: the eligible peers and the choice made.
 
+    For a whole job, also divide the time of each device into work, start-up, transfer and repeats.
+
     On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated
     or missed the cache.
     """

@@ -76,6 +76,9 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     if job.failed:
         where = f"see: meshwit items {job.id}, or meshwit logs {job.id}"
         yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
+    if job.overdue:
+        yield "warning", f"{one_line(job.overdue, 300)}; see: meshwit items {job.id}"
+    yield "time", one_line(job.time_summary, 300)
     yield "done by", format_peers(job.peers, PEERS_SHOWN)
     yield "submitted on", job.submitter
     yield "leader", "nobody" if job.state == "interrupted" else job.leader

@@ -65,6 +65,8 @@ def print_report(report: JobReport, script: CompiledScript, job: CheckedJob, opt
             print("long results are truncated; --json prints all of them", file=sys.stderr)
         for line in report.notes():
             print(line, file=sys.stderr)
+        if incidents.times and (summary := incidents.times.summarize(report.elapsed_s)):
+            print(summary, file=sys.stderr)
         print(_format_ending(outcome, report.elapsed_s), file=sys.stderr)
     code = _EXIT_CODES[outcome.state]
     return ExitCode.FAILED if code is ExitCode.COMPLETED and results.errors else code

@@ -35,6 +35,7 @@ from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.client.streams import Stream
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.display_text import count_text, list_some
+from meshwit.model.time_account import TimeAccount
 from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunReply
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions
@@ -207,12 +208,15 @@ class CommandJob:
             printer.add(run)
             progress.ended()
 
+        times = None
         try:
             runner.run(ended, lambda: is_interrupted() or printer.error is not None)
+            if not (is_interrupted() or printer.error or halting.is_reached):
+                times = streams.read_times()
         finally:
             progress.close()
             printer.close()
-            self._summarize(runner, halting, time.monotonic() - began)
+            self._summarize(runner, halting, time.monotonic() - began, times)
         if self._saved is not None:
             self._saved.release()
             if halting.failed or is_interrupted() or printer.error:
@@ -333,11 +337,13 @@ class CommandJob:
         if self._saved is not None:
             self._saved.add(run)
 
-    def _summarize(self, runner: Runner, halting: Halting, seconds: float) -> None:
+    def _summarize(self, runner: Runner, halting: Halting, seconds: float, times: TimeAccount | None) -> None:
         for line in (*self._failures, *runner.notices.summarize()):
             print_message(line)
         if self._skipped:
             print_message(f"{count_text(self._skipped, 'run')} skipped, as recorded by an earlier job")
+        if times and (summary := times.summarize(seconds)):
+            print_message(summary)
         print_message(summarize_runs(halting, runner.devices, seconds))
         if self._study and self._study[1].file.exists():
             self._study[1].sort()

@@ -228,7 +228,10 @@ def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> 
     failures = [f"{describe(run)}: {run.reply.failure}" for run in runs if run.reply.exit_code > 0]
     for line in (*failures[:FAILURES_SHOWN], *list_notes(job)):
         print_message(line)
-    seconds = next((view.elapsed_s for view in job.peer.jobs_like(job.id)), 0.0)
+    view = next(iter(job.peer.jobs_like(job.id)), None)
+    if view and view.time_summary:
+        print_message(view.time_summary)
+    seconds = view.elapsed_s if view else 0.0
     print_message(summarize_runs(halting, Counter(run.reply.device for run in runs if run.reply.device), seconds))
     if details.records.table:
         print_message(f"the results are in {os.fsdecode((_find_chosen(job) or details.records).table)}")

@@ -34,6 +34,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.display_text import group_reasons
 from meshwit.model.job_options import JobOptions
 from meshwit.model.job_variables import current_environment
+from meshwit.model.time_account import TimeAccount
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
 from meshwit.peer.protocol.items import RunningQuery
@@ -260,6 +261,13 @@ class RunStreams:
         if self.peer is None:
             return cast("LocalStream | run_pool.PoolStream", first).read_running(query)
         return self.peer.call(f"jobs/{first.id}/running-output", dict[int, OutputChunk], msgspec.to_builtins(query))
+
+    def read_times(self) -> TimeAccount | None:
+        """Ask where the time of the job went. Returns None without a peer, or with one that does not know."""
+        if self.peer is not None:
+            with contextlib.suppress(PeerError):
+                return self.peer.call(f"jobs/{self.job}/times", TimeAccount)
+        return None
 
     def exclude_devices(self, reasons: Mapping[str, str]) -> None:
         """Give these devices no further runs."""

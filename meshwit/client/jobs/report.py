@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+import msgspec
+
 from meshwit.client.jobs.results import JobResults, notes, results_json
 from meshwit.lang.compiled_script import CheckedJob, CompiledScript
 from meshwit.lang.diagnostic_output import to_json
@@ -65,6 +67,7 @@ class JobReport(NamedTuple):
             "warnings": [to_json(one, script.text, script.filename) for one in (*script.warnings, *warnings)],
             **self.incidents.json(),
             "elapsed_s": round(self.elapsed_s, 3),
+            "times": msgspec.to_builtins(self.incidents.times),
             "older_files": self.older,
             "edited_inputs": self.edited,
         }

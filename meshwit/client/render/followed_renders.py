@@ -21,7 +21,7 @@ from meshwit.client.render.frame_delivery import open_destination, read_frames
 from meshwit.client.render.legacy_renders import collect_legacy, follow_legacy
 from meshwit.client.render.related_jobs import list_pending_renders
 from meshwit.client.render.render_report import RenderProgress, RenderSummary, summarize
-from meshwit.events import JobWaiting
+from meshwit.events import Completed, JobWaiting
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
@@ -74,7 +74,8 @@ def _follow_records(job: MeshJob, progress: RenderProgress) -> RenderSummary:
             job.cancel()
         with contextlib.suppress(PeerError):
             job.result()  # logs retries and borrowed results
-        return summary
+        times = next((event.times for event in job.events() if isinstance(event, Completed)), None)
+        return summary._replace(times=times)
 
 
 def _deliver(job_id: str, progress: RenderProgress) -> RenderSummary:

@@ -17,6 +17,7 @@ from meshwit.client.render.delivered_frames import DeliveredFrame
 from meshwit.client.render.render_output import RenderOutput
 from meshwit.model.display_text import count_text, one_line, sanitize
 from meshwit.model.durations import format_duration
+from meshwit.model.time_account import TimeAccount
 from meshwit.outcome import JobState
 from meshwit.plugins.blender.render_work import FrameResult
 
@@ -35,6 +36,7 @@ class RenderSummary(NamedTuple):
     total: int
     failed: Mapping[int, str]
     delivered: Sequence[DeliveredFrame]
+    times: TimeAccount | None = None
 
     @property
     def exit_code(self) -> ExitCode:

@@ -78,7 +78,10 @@ def render_scene(request: RenderRequest, unsaved: Path | None, *, as_json: bool)
         else:
             summary = _render_with_calls(executor, details, stored, queue, progress)
     if summary.total and not summary.problem:
-        console.say(f"{count_text(summary.total, 'frame')} in {format_duration(time.monotonic() - began)}")
+        elapsed_s = time.monotonic() - began
+        if summary.times and (line := summary.times.summarize(elapsed_s)):
+            console.say(line)
+        console.say(f"{count_text(summary.total, 'frame')} in {format_duration(elapsed_s)}")
     return summary
 
 

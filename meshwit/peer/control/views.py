@@ -365,6 +365,9 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         kind: `script`, `render`, `each`, `map` or `train`; empty if unknown.
         undelivered: it has results that have not reached its submitter yet. They do not expire.
         is_arriving: it has ended, and this device is writing them to their destination.
+        overdue: names a running item that takes much longer than the finished ones; empty if there is none.
+        time_summary: the closing line of a completed job, with its time on one device and its largest loss.
+        has_timeline: its leader has a timeline, although it is a `program`.
     """
 
     id: str = ""
@@ -405,6 +408,9 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     kind: str = ""
     undelivered: bool = False
     is_arriving: bool = False
+    overdue: str = ""
+    time_summary: str = ""
+    has_timeline: bool = False
 
     @property
     def label(self) -> str:

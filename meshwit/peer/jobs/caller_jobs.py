@@ -6,6 +6,7 @@ is stored, since the caller has the results.
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import Counter
 from pathlib import Path
@@ -15,13 +16,17 @@ import msgspec
 
 from meshwit import events
 from meshwit.model.job_options import JobTicket
+from meshwit.model.time_account import TimeAccount
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
 from meshwit.peer.jobs.stream_summaries import StreamSummaries
 from meshwit.peer.leader.items.item_log import ItemLog
 from meshwit.peer.leader.progress.job_feed import JobFeed
+from meshwit.peer.leader.progress.time_ledger import TimeLedger
+from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.protocol.items import describe_overdue
 
 KEPT_MAX: Final = 32
 """Runs that are listed; the oldest that have ended go first."""
@@ -49,6 +54,10 @@ class CallerJob:
         self.kind = self.ticket.kind or ("each" if job.name == "Program.Execute" else "map")
         self.is_whole = True
         """False once only persistent events are kept; see `WHOLE_MAX`."""
+        self.ledger = TimeLedger() if self.kind == "each" else None
+        self.timeline = Timeline() if self.kind == "each" else None
+        self.times: TimeAccount | None = None
+        """The account as of the end of its latest stream."""
 
     def add(self, job: RunningJob) -> None:
         """Add a stream; its events become those of the run."""
@@ -63,6 +72,8 @@ class CallerJob:
             job.ticket = msgspec.structs.replace(self.ticket, part_of=self.id)
         self.feed.log.drop_end()
         late_s = job.started - self.started
+        if self.ledger and self.timeline:
+            leader.share_times(self.ledger, self.timeline, late_s)
 
         def report(event: events.JobEvent) -> None:
             match event:
@@ -95,10 +106,17 @@ class CallerJob:
                         )
                     if self.open:
                         return
-                    event = (events.Cancelled if self.is_cut else events.Completed)(at=event.at)
+                    self.times = self.read_times()
+                    event = events.Cancelled(at=event.at) if self.is_cut else events.Completed(self.times, at=event.at)
             self.feed.publish(msgspec.structs.replace(event, at=event.at + late_s))
 
         job.feed.watch(report, after=0)
+
+    def read_times(self) -> TimeAccount | None:
+        """Return the account of a run whose calls have all ended, even if its streams are still open."""
+        if self.ledger is None:
+            return None
+        return self.ledger.account(asyncio.get_running_loop().time(), is_complete=not self.is_cut)
 
     @property
     def state(self) -> str:
@@ -135,6 +153,9 @@ class CallerJob:
             kind=self.kind,
             has_tasks=any(each.done < each.total for job, each in self.progress.items() if job in self.open),
             waiting=max((each.waiting for each in self.open.values()), default=""),
+            overdue=describe_overdue(next((job.overdue for job in self.open.values()), []), self.kind),
+            time_summary=self.times.summarize() if self.times and self.state == JobState.COMPLETED.value else "",
+            has_timeline=self.timeline is not None,
         )
 
 
@@ -171,6 +192,7 @@ class CallerJobs:
             if not old_run.open and old_run.is_whole:
                 old_run.feed.log.shorten()
                 old_run.items = ItemLog.unpack(old_run.items.pack())
+                old_run.ledger = old_run.timeline = None
                 old_run.is_whole = False
         over = [key for key, each in self._runs.items() if not each.open]
         for key in over[: max(0, len(self._runs) - KEPT_MAX)]:
@@ -184,6 +206,10 @@ class CallerJobs:
 
     def _list_current(self, leader: str) -> list[JobView]:
         return [run.view(leader) for run in self._runs.values() if run.progress or run.ticket.submitted_at]
+
+    def find(self, id: str) -> CallerJob | None:
+        """The run with this id."""
+        return next((run for run in self._runs.values() if run.id == id), None)
 
     def ended(self, id: str) -> CallerJob | None:
         """The run with this id, if it is over."""

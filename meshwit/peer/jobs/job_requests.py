@@ -408,7 +408,7 @@ class JobRequests:
 
     async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers ran a job, or one item of its Grid steps, and why."""
-        if self.known_jobs.callers.ended(job) is not None:
+        if (run := self.known_jobs.callers.ended(job)) and not (run.times and item is None):
             raise PeerError(
                 "that was a Python program: its calls are explained only while it runs", "see: meshwit jobs"
             )
@@ -430,7 +430,8 @@ class JobRequests:
         """A peer that leads or led a job. Raises PeerError."""
         leader = self.known_jobs.leader(job)
         if leader is None or leader not in set(self.engine.linked_peers()):
-            leaders = [peer for peer, view in await self._remote_jobs.jobs(job) if view.id == job and view.done]
+            views = await self._remote_jobs.jobs(job)
+            leaders = [peer for peer, view in views if view.id == job and (view.done or view.has_timeline)]
             leader = leaders[0] if leaders else None
         if leader is None:
             raise PeerError(f"no peer that is online has led the job {job}", "list all jobs: meshwit jobs")

@@ -28,6 +28,7 @@ from meshwit.peer.leader.progress.recorded_events import recorded_events
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.event_encoding import decode_event
+from meshwit.peer.protocol.items import describe_overdue
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.peer_contributions import JobAccount
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
@@ -224,6 +225,8 @@ class KnownJobs:
 
     async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers run a job that is led here, or one item of it, and why. Raises PeerError."""
+        if item is None and (run := self.callers.ended(job)) and run.times:
+            return list(run.times.explain(is_complete=not run.is_cut))
         running = self._find_running(job)
         if running is None:
             raise PeerError("this peer has not led that job")
@@ -231,6 +234,8 @@ class KnownJobs:
 
     def timeline(self, job: str, window: TimelineWindow) -> TimelineView:
         """A part of the timeline of a job that is or was led here. Raises PeerError."""
+        if (run := self.callers.find(job)) and run.timeline:
+            return run.timeline.view(run.view(self._name).elapsed_s, window)
         running = self._find_running(job)
         if running is None or running.leader.timeline is None:
             raise PeerError("this peer has not led that job")
@@ -308,6 +313,7 @@ class KnownJobs:
         elif isinstance(job.leader, ScriptLeader):
             counted = job.leader.counted
             done, total, done_by, expected = counted.done, counted.total, counted.done_by, {"failed": counted.failed}
+            expected["time_summary"] = counted.time_summary
         return JobView(
             id=job.id,
             name=job.name,
@@ -326,6 +332,7 @@ class KnownJobs:
             picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
             has_tasks=self._leader_service.has_tasks(job),
             waiting=job.waiting,
+            overdue=describe_overdue(job.overdue, ticket.kind) if state is JobState.RUNNING else "",
             **ticket_fields(ticket),
             **expected,
         )
@@ -373,6 +380,7 @@ def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float)
         peers=account.done_by,
         elapsed_s=max(0.0, until - spec.started_at),
         failed=account.failed,
+        time_summary=account.time_summary if state == JobState.COMPLETED.value else "",
         submitter=spec.submitter_name,
         **ticket_fields(spec.ticket),
     )

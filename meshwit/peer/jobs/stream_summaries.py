@@ -74,6 +74,7 @@ def describe_remedy(view: JobView) -> str:
 
 
 def _conclude(view: JobView) -> JobView:
+    view = msgspec.structs.replace(view, overdue="", has_timeline=False)
     if view.state not in ("running", "paused"):
         return view
     was_idle = view.kind != "each" and view.done >= view.total

@@ -7,7 +7,8 @@ step; the dispatcher and its schedulers ignore the other reports of peers that a
 from __future__ import annotations
 
 import abc
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -20,9 +21,12 @@ from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.model.activity_warnings import LOG_CODE, WARNINGS_MAX
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
+from meshwit.model.time_account import TimeAccount
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import BlameDevice, Effect, EmitEvent
 from meshwit.peer.leader.items.item_log import ItemLog
+from meshwit.peer.leader.progress.reported_times import RunTime, find_origin, list_attempts, list_task_times
+from meshwit.peer.leader.progress.time_ledger import ReportOrigin, TimeLedger
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.steps.caller_presence import CallerPresence, defer_to_caller
@@ -34,6 +38,7 @@ from meshwit.peer.protocol.items import ItemAction, ItemView
 from meshwit.peer.protocol.package_versions import ControllerVersion
 from meshwit.peer.protocol.stream_needs import SKIPPED_BY
 from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
+from meshwit.peer.sched.assignments import GivenBatch
 
 LATE_S = 0.5
 
@@ -55,6 +60,9 @@ class Leader(abc.ABC):
         stepped_down: another peer leads now, and there are no effects any more.
         journal_effects: hands out what is to be recorded.
         items: lists its items for people.
+        ledger: accounts for the time of a job; Python calls have none.
+        times: the final account of a script.
+        timeline_offset_s: how long after the first stream of its caller this one has started.
     """
 
     def __init__(
@@ -74,6 +82,9 @@ class Leader(abc.ABC):
         """Size of results not yet delivered to a script: from running steps, and partial ones from failed steps."""
         self._peer = peer
         self.timeline: Timeline | None = None
+        self.timeline_offset_s = 0.0
+        self.ledger: TimeLedger | None = None
+        self.times: TimeAccount | None = None
         self._started = 0.0
         self._effects: list[Effect] = []
         self.journal_effects = JournalEffects(self._effects, on=replicated)
@@ -81,7 +92,7 @@ class Leader(abc.ABC):
         self.parameters: dict[str, str] = {}
         self.items = ItemLog()
         self._dispatcher.on_open = lambda step: self.items.open(step, self.names, self.parameters.get(FRAME_LABELS, ""))
-        self._dispatcher.on_close = lambda step: self.items.close(step)
+        self._dispatcher.on_close = self._close_step
         self.verifier = ResultVerifier(self._dispatcher, self._effects, self.elapsed)
         for worker in workers:
             self._dispatcher.joined(worker, 0.0)
@@ -101,7 +112,10 @@ class Leader(abc.ABC):
     def worker_left(self, peer: PeerId, now: float) -> list[Effect]:
         """Remove a worker that is gone."""
         if self.timeline is not None and self.leads:
-            self.timeline.mark(self.elapsed(now), f"{self._name_of(peer)} is gone")
+            self.timeline.mark(self.elapsed(now) + self.timeline_offset_s, f"{self._name_of(peer)} is gone")
+        for step in self._dispatcher.steps.values():
+            batches = step.scheduler.assignments.batches.values()
+            self._count_dropped([batch for batch in batches if batch.owner.peer == peer], now)
         self._dispatcher.left(peer, now)
         return self._advance(now)
 
@@ -199,6 +213,7 @@ class Leader(abc.ABC):
         worker: int,
         now: float,
         size: ValueSize = NO_SIZE,
+        runs: Mapping[int, RunTime] | None = None,
     ) -> list[Effect]:
         """Record outcomes of items of a step: for each number a value (None if it failed) and a duration.
 
@@ -206,25 +221,35 @@ class Leader(abc.ABC):
             faults: by item number, as are `outputs`, the printed texts.
             worker: the worker process that ran them.
             size: of the values.
+            runs: the durations of programs, by item number.
         """
         step = self._assigned_step(number, peer)
         if step is None:
             return []
         name = self._name_of(peer)
-        at = self.elapsed(now)
+        origin = self._find_origin(step, peer, worker, numbers[0]) if self.ledger and numbers else None
         for item, output in outputs.items():
             self._emit_output(step, peer, item, worker, output, now)
         faults = self._screen(peer, numbers, values, faults)
         faults = {item: msgspec.structs.replace(fault, peer=fault.peer or name) for item, fault in faults.items()}
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_fallback_peer(step, peer, now)
+        if step.scheduler.assignments.duplicates:
+            attempts = list_attempts(step, (item for item in numbers if item not in faults))
+            self._count_dropped([batch for batch in attempts if batch.owner.peer != peer and batch.left == 1], now)
         recorded = step.record(peer, numbers, values, seconds, faults, now)
         if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)
             self._unanswered = self._unanswered.plus(size)
         if self.timeline is not None and numbers and peer not in step.lenders:
             useful = numbers if recorded.fresh is numbers else {*recorded.fresh, *recorded.retried, *recorded.final}
-            self.timeline.ran((name, worker), step.activity, numbers, seconds, useful, faults, at)
+            shown = self._renumber(numbers)
+            useful = shown if useful is numbers else set(self._renumber(list(useful)))
+            at = self.elapsed(now) + self.timeline_offset_s
+            self.timeline.ran((name, worker), step.activity, shown, seconds, useful, set(self._renumber([*faults])), at)
+        if origin is not None:
+            counted = [*recorded.fresh, *recorded.final] if recorded.final else recorded.fresh
+            self._count_time(step, origin, numbers, seconds, counted, runs or {}, now)
         self.items.finished(step, recorded.fresh, name, numbers, seconds)
         self._effects += [BlameDevice(other, step.activity, error) for other, error in recorded.barred.items()]
         if recorded.final:
@@ -232,6 +257,43 @@ class Leader(abc.ABC):
             self.items.failed(step, final, dict(zip(numbers, seconds, strict=False)))
         self._on_recorded(step, recorded, faults, peer, now)
         return self._advance(now)
+
+    def _count_time(
+        self,
+        step: StepRun,
+        origin: ReportOrigin,
+        numbers: Sequence[int],
+        seconds: Sequence[float],
+        counted: Collection[int],
+        runs: Mapping[int, RunTime],
+        now: float,
+    ) -> None:
+        assert self.ledger is not None and self.timeline is not None
+        if origin.given_at is None and not counted:  # it was counted when it was dropped
+            return
+        if step.lenders:
+            self.ledger.obstacle = "borrowed results arrive only after their verification"
+        elif step.settings.resources.tasks_per_slot > 1:
+            self.ledger.obstacle = "several runs shared each slot"
+        tasks = list_task_times(
+            numbers, seconds, counted, runs, partial(self.items.find_label, step), self.elapsed(now)
+        )
+        for lane, begin, length_s, kind in self.ledger.add(origin, tasks, now):
+            self.timeline.add_phase(lane, self.elapsed(begin) + self.timeline_offset_s, length_s, kind)
+
+    def _count_dropped(self, batches: Iterable[GivenBatch], now: float) -> None:
+        for batch in batches:
+            if self.ledger is not None and batch.started:
+                self.ledger.add_dropped(self._name_of(batch.owner.peer), batch.owner.slots, batch.since, now)
+
+    def _close_step(self, step: StepRun) -> None:
+        self.items.close(step)
+        if self.ledger is not None:
+            self.ledger.close_step(step.number)
+
+    def runs_programs(self, step: int) -> bool:
+        """Whether the values of a running step hold the replies of programs."""
+        return step in self._dispatcher.steps and self._dispatcher.steps[step].settings.runs_programs
 
     def borrowing_step(self, step: int, peer: PeerId) -> StepRun | None:
         """A running step that lenders have joined, if the peer was given items of it."""
@@ -281,6 +343,7 @@ class Leader(abc.ABC):
         found = self.items.find(item.number, item.step, action, now)
         if step is None or not any(other.step == number and not other.refusal for other in found):
             return []
+        self._count_dropped(list_attempts(step, [item.index]), now)
         if action == "skip":
             fault = TaskFault("skipped", SKIPPED_BY + by, peer=item.device)
             effects = step.fail([item.index], fault, now)
@@ -363,6 +426,14 @@ class Leader(abc.ABC):
 
     # --- what jobs and streams do differently ------------------------------------------------------------------
 
+    def _renumber(self, items: Sequence[int]) -> Sequence[int]:
+        """Return the numbers under which the timeline shows these items."""
+        return items
+
+    def _find_origin(self, step: StepRun, peer: PeerId, worker: int, item: int) -> ReportOrigin | None:
+        """Describe a report for the ledger; None if it does not belong there."""
+        return find_origin(step, peer, self._name_of(peer), worker, item)
+
     def _screen(
         self, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], faults: dict[int, TaskFault]
     ) -> dict[int, TaskFault]:
@@ -393,6 +464,8 @@ class Leader(abc.ABC):
 
     def _report_started(self, job: str, now: float, elapsed: float = 0.0) -> None:
         self._started = now - elapsed
+        if self.ledger is not None:
+            self.ledger.start(now, elapsed)
         if self.timeline is not None and elapsed:
             self.timeline.mark_takeover(elapsed)
         slots = sum(worker.slots for worker in self._dispatcher.workers.values())

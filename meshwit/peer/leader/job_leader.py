@@ -12,6 +12,8 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from meshwit import events
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.argument_formatting import format_all_arguments, format_arguments
@@ -39,6 +41,7 @@ from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
 from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
+from meshwit.peer.leader.progress.time_ledger import TimeLedger
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.command_results import CommandResults
 from meshwit.peer.leader.script.file_summary import FileSummary
@@ -112,6 +115,7 @@ class JobLeader(Leader):
         self.parameters = format_arguments(compiled.jobs[job].parameters, arguments)
         self.all_arguments = format_all_arguments(arguments)
         self.timeline = Timeline()
+        self.ledger = TimeLedger(peer)
         self.questions: list[Question] = []
         self.fallbacks: dict[int, str] = {}
         self._interpreter = Interpreter(compiled, job, arguments, limits=limits)
@@ -316,7 +320,8 @@ class JobLeader(Leader):
     @property
     def counted(self) -> JobAccount:
         """Items of all Grid steps that are over."""
-        return self._reporter.counted
+        summary = self.times.summarize() if self.times and self.state is JobState.COMPLETED else ""
+        return replace(self._reporter.counted, time_summary=summary)
 
     def partial(self) -> dict[str, dict[int, Any]]:
         """Results of unfinished Grid steps: by variable or line, then by item."""
@@ -468,6 +473,10 @@ class JobLeader(Leader):
         self._steps.close_all()
         self._clear_pending()
         self.state = state
+        assert self.ledger is not None
+        self.times = self.ledger.account(self._started + event.at, is_complete=state is JobState.COMPLETED)
+        if isinstance(event, events.Completed):
+            event = replace(event, times=self.times)
         self._notify(event)
         self._effects.append(JobEnded())
 

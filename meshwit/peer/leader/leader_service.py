@@ -373,6 +373,13 @@ class LeaderService:
         reason = await job.leader.why_waiting() if isinstance(job.leader, LeaderProxy) else job.leader.why_waiting()
         job.waiting = reason if job in self.jobs else ""
 
+    async def update_overdue(self, job: RunningJob) -> None:
+        """Set `job.overdue`. A busy script delays this."""
+        if isinstance(job.leader, LeaderProxy):
+            job.overdue = await job.leader.list_overdue()
+        else:
+            job.overdue = job.leader.items.list_overdue(self._loop.time())
+
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job."""
         return job.leader.outcome if isinstance(job.leader, LeaderProxy) else outcome_of(job.leader)
@@ -385,7 +392,9 @@ class LeaderService:
 
     async def explain(self, job: RunningJob, item: int | None) -> list[str]:
         """Explain where a job, or an item of its latest Grid steps, ran and why."""
-        return await job.leader.explain(item) if isinstance(job.leader, LeaderProxy) else explain(job.leader, item)
+        if isinstance(job.leader, LeaderProxy):
+            return await job.leader.explain(item)
+        return explain(job.leader, item, self._loop.time())
 
     # --- workers -----------------------------------------------------------------------------------------------
 

@@ -17,6 +17,7 @@ from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.protocol.items import ItemView
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.workspace.ahead.folder_setup import FolderSetup
@@ -72,6 +73,7 @@ class RunningJob:
         activities: if it borrows, those of its steps so far; None before the first.
         failed_before: commands that failed before the job was resumed.
         waiting: `Leader.why_waiting` as of a few seconds ago.
+        overdue: likewise `ItemLog.list_overdue`.
         folder_setup: if its folder was sent ahead.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
@@ -105,6 +107,7 @@ class RunningJob:
         self.borrows = self.verifies_all = self.keeps_unchecked = False
         self.activities: set[str] | None = None
         self.waiting = ""
+        self.overdue: list[ItemView] = []
         self.folder_setup: FolderSetup | None = None
         self.submitter: PeerId | None = None
         self.ticket: JobTicket | None = None

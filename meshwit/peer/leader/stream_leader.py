@@ -29,6 +29,8 @@ from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
 from meshwit.peer.leader.progress.step_progress import StepProgress
+from meshwit.peer.leader.progress.time_ledger import ALL_STREAMS, ReportOrigin, TimeLedger
+from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.eligibility import FOREIGN
 from meshwit.peer.leader.steps.ineligibility_messages import explain_no_worker
@@ -203,6 +205,20 @@ class StreamLeader(Leader):
     def shown_number(self, index: int) -> int:
         """The number by which the caller knows an item: that of a run, or the position in a map."""
         return self._shown_numbers[index] if 0 <= index < len(self._shown_numbers) else index
+
+    def share_times(self, ledger: TimeLedger, timeline: Timeline, offset_s: float) -> None:
+        """Record the attempts of a stream that has started together with those of its caller's other streams."""
+        self.ledger, self.timeline, self.timeline_offset_s = ledger, timeline, offset_s
+        ledger.home = self._peer
+        ledger.start(self._started)
+
+    def _renumber(self, items: Sequence[int]) -> Sequence[int]:
+        return list(map(self.shown_number, items))
+
+    def _find_origin(self, step: StepRun, peer: PeerId, worker: int, item: int) -> ReportOrigin | None:
+        # An item without a label is no run, but a query to a device's cache or the like.
+        origin = super()._find_origin(step, peer, worker, item) if self.items.find_label(step, item) else None
+        return origin and origin._replace(step=ALL_STREAMS)
 
     def noted(self, peer: PeerId, note: str, now: float) -> list[Effect]:
         """Show the caller how a worker's environment progresses."""

@@ -38,6 +38,7 @@ from meshwit.peer.leader.effects import (
     WorkerReport,
 )
 from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.progress.reported_times import read_run_times
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.script.lazy_results import read_lazily
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
@@ -254,6 +255,7 @@ def _accept(
 ) -> tuple[list[Effect], ReportedResults]:
     done = report.done
     effects = leader.take_notes(report.peer, done, now) if done.warnings or done.files else []
+    runs = read_run_times(read.numbers, read.values) if leader.runs_programs(done.step) else None
     if isinstance(leader, JobLeader):
         if leader.is_own_worker(report.peer):
             read = _log_changes(leader, done, read)
@@ -275,6 +277,7 @@ def _accept(
         worker=done.worker,
         now=now,
         size=read.size,
+        runs=runs,
     )
     if isinstance(leader, JobLeader) and leader.folder is not None:
         for peer, reason in leader.folder.take_unfit(done.step):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
 from meshwit.files.live_output import OutputChunk, OutputCursor
+from meshwit.model.display_text import one_line
+from meshwit.model.durations import format_duration
 
 ItemStatus: TypeAlias = Literal["running", "failed", "skipped", "stopped", "done", "waiting"]
 ItemAction: TypeAlias = Literal["requeue", "skip"]
@@ -111,6 +114,16 @@ class ItemRecord(msgspec.Struct, frozen=True, array_like=True):
 def item_noun(kind: str) -> str:
     """What the items of a kind of job are called."""
     return {"render": "frame", "each": "run", "map": "call"}.get(kind, "item")
+
+
+def describe_overdue(overdue: Sequence[ItemView], kind: str) -> str:
+    """Name the first of a job's overdue items, and count the others; empty without any."""
+    if not overdue:
+        return ""
+    first = overdue[0]
+    name = f"{item_noun(kind)} {first.number}" + (f" ({one_line(first.input, 60)})" if first.input else "")
+    others = f"; {len(overdue) - 1:,} more overdue" if len(overdue) > 1 else ""
+    return f"{name} is overdue after {format_duration(first.seconds or 0.0)} on {first.device}{others}"
 
 
 def first_number(kind: str, *, is_attached: bool) -> int:

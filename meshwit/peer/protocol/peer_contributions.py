@@ -33,6 +33,7 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
         failed: `done` items without a result.
         unused: some stored ones have it.
         items: see `ItemLog.pack`.
+        time_summary: see `TimeAccount.summarize`.
     """
 
     done: int = 0
@@ -45,6 +46,7 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
     failed: int = 0
     unused: tuple[str, ...] = ()
     items: bytes = b""
+    time_summary: str = ""
 
     @property
     def listed(self) -> JobAccount:
@@ -59,6 +61,7 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
             timeline=None,
             events=_EMPTY,
             failed=self.failed,
+            time_summary=self.time_summary,
         )
 
     def explain(self, item: int | None) -> list[str]:

@@ -26,6 +26,10 @@ DONE: Final = 0
 FAILED: Final = 1
 SURPLUS: Final = 2
 """Another attempt at the item finished first."""
+STARTUP: Final = 0
+TRANSFER: Final = 1
+REPEATED: Final = 2
+"""These three are the kinds of a `TimelinePhase`."""
 ROW: Final = [
     ("begin", "<u4"),
     ("length", "<u4"),
@@ -62,6 +66,15 @@ class TimelineBar(msgspec.Struct, frozen=True, array_like=True):
     kind: int
 
 
+class TimelinePhase(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A time that a slot has lost, before a bar or within it."""
+
+    lane: int
+    begin_s: float
+    length_s: float
+    kind: int
+
+
 class TimelineWindow(msgspec.Struct, frozen=True):
     """The requested range (everything if `end_s` is 0) and the number of cells available."""
 
@@ -90,6 +103,7 @@ class TimelineView(msgspec.Struct, frozen=True):
     bars: list[TimelineBar] = []
     cells: list[str] = []
     count: int = 0
+    phases: list[TimelinePhase] = []
 
 
 class TimelineRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -100,6 +114,7 @@ class TimelineRecord(msgspec.Struct, frozen=True, array_like=True):
     activities: list[str] = []
     marks: list[tuple[float, str]] = []
     rows: bytes = b""
+    phases: list[TimelinePhase] = []
 
     def view(self, window: TimelineWindow) -> TimelineView:
         """Return one window of the timeline."""
@@ -137,6 +152,7 @@ def timeline_view(about: TimelineRecord, rows: npt.NDArray[np.void], window: Tim
         bars=bars,
         cells=cells,
         count=len(rows),
+        phases=[phase for phase in about.phases if begin_s - phase.length_s <= phase.begin_s <= end_s],
     )
 
 

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.model.time_account import TimeAccount
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.leader.items.item_log import FoundItem, ItemLog
@@ -93,6 +94,13 @@ class LocalItems:
             for (found, _), chunk in zip(asked, chunks, strict=True)
             if chunk
         }
+
+    def read_times(self, job: str) -> TimeAccount:
+        """Where the time of an attached command of this device went."""
+        run = self._known.callers.find(job)
+        if run is None or (times := run.read_times() if run.open else run.times) is None:
+            raise PeerError(f"this device has no times of an attached command {job}", f"see: meshwit explain {job}")
+        return times
 
     async def steer(self, by: PeerId, job: str, change: ItemChange) -> ItemView:
         """Requeue or skip an item, and return it as it was. One that has ended is only returned."""

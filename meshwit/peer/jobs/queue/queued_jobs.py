@@ -242,7 +242,10 @@ class QueuedJobs(JobRequests):
                     job.publish(JobWaiting(view.waiting, view.starts_at, at=view.elapsed_s))
 
     async def report_absent_workers(self) -> None:
-        """Find the jobs led here that have no worker, and send their followers each new reason, until cancelled."""
+        """Find the jobs led here that have no worker, and send their followers each new reason, until cancelled.
+
+        Each round also notes the overdue items of all jobs.
+        """
         asking: dict[RunningJob, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
@@ -254,8 +257,13 @@ class QueuedJobs(JobRequests):
                     self.monitor.tasks_by_job(),
                 )
                 for job in self.engine.leader_service.jobs:
-                    if job not in asking and (job.waiting or not tasks[job.id]):
-                        asking[job] = group.create_task(self._report_absent(job))
+                    if job not in asking:
+                        asking[job] = group.create_task(self._check_job(job, has_tasks=bool(tasks[job.id])))
+
+    async def _check_job(self, job: RunningJob, *, has_tasks: bool) -> None:
+        if job.waiting or not has_tasks:
+            await self._report_absent(job)
+        await self.engine.leader_service.update_overdue(job)
 
     async def _report_absent(self, job: RunningJob) -> None:
         leaders, before, ticket = self.engine.leader_service, job.waiting, job.ticket or JobTicket(self.engine.me)

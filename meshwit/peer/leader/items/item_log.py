@@ -90,6 +90,11 @@ class ItemLog:
                 for rows in (self._done, self._failed, self._tails):
                     rows.pop((named.step, named.number), None)
 
+    def find_label(self, step: StepRun, index: int) -> _Key | None:
+        """Return the step and number by which the caller of a stream knows an unsettled item, if it has named it."""
+        items = self._open.get(step.number)
+        return items.key(index) if items and index in items.labels else None
+
     def printed(self, step: StepRun, index: int, text: str) -> None:
         """Keep the end of an item's output. That of failed items stays longest."""
         if (items := self._open.get(step.number)) and 0 <= index < step.total and self._is_listed(items, index):
@@ -217,6 +222,16 @@ class ItemLog:
             for number, items in self._open.items()
             for index, attempts in items.find_running().items()
         ]
+
+    def list_overdue(self, now: float) -> list[ItemView]:
+        """Return the running items that take much longer than the finished ones, the oldest first."""
+        overdue = [
+            items.view_unsettled(index, attempts, now)
+            for items in self._open.values()
+            for index, attempts in items.find_running().items()
+            if items.step.scheduler.is_overdue(attempts[0], now)
+        ]
+        return sorted(overdue, key=lambda view: -(view.seconds or 0.0))
 
     def find(self, number: int, place: int | None, action: ItemAction | None, now: float) -> list[FoundItem]:
         """The items of a number: the unsettled ones, or else the ended ones. Single calls count last."""

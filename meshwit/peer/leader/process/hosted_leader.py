@@ -88,6 +88,9 @@ class _TimelineCalls(Timeline):
     def mark_takeover(self, at: float) -> None:
         self.calls.append(("mark_takeover", (at,)))
 
+    def add_phase(self, *arguments: Any, **_: Any) -> None:
+        self.calls.append(("add_phase", arguments))
+
     def ran(self, *arguments: Any, **_: Any) -> None:
         self.calls.append(("ran", arguments))
 
@@ -168,7 +171,7 @@ class HostedLeader:
 
     def explain(self, item: int | None) -> list[str]:
         """See `explanations.explain`."""
-        return explain(self._leader, item)
+        return explain(self._leader, item, time.monotonic())
 
     def inspect_items(self, method: Callable[..., object], *arguments: Any) -> object:
         """Call a method of the `ItemLog` whose last parameter is the time."""

@@ -32,6 +32,7 @@ from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.hold_reasons import Question
 from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.items import ItemView
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.peer_contributions import JobAccount
 from meshwit.peer.protocol.tasks import CloseStep
@@ -219,6 +220,13 @@ class LeaderProxy:
         """See `HostedLeader.inspect_items`. Raises ScriptProcessError."""
         found: T = await self._process.call(call_leader, self._key, "inspect_items", method, *arguments)
         return found if self._leads else method(ItemLog.unpack(self.counted.items), *arguments, self._loop.time())
+
+    async def list_overdue(self) -> list[ItemView]:
+        """See `ItemLog.list_overdue`."""
+        if self._drop.alive and self._leads:
+            with contextlib.suppress(ScriptProcessError):
+                return await self.inspect_items(ItemLog.list_overdue)
+        return []
 
     async def is_only_at(self, step: int, peer: PeerId, item: int) -> bool:
         """See `Leader.is_only_at`. Raises ScriptProcessError."""

@@ -27,8 +27,11 @@ def outcome_of(
     return Outcome(state or leader.state, leader.variables(), leader.returned, leader.trace, error, leader.partial())
 
 
-def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
-    """Human-readable sentences on where a job's latest Grid steps, or one item, ran and why."""
+def explain(leader: JobLeader | StreamLeader, item: int | None, now: float | None = None) -> list[str]:
+    """Human-readable sentences on where a job's latest Grid steps, or one item, ran and why.
+
+    With `now`, they also account for the time of a job that still runs.
+    """
     lines: list[str] = []
     names = leader.names
     for place, step in leader.explanations.items():
@@ -43,7 +46,13 @@ def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
         lines += [f"  without {name}: {reason}" for name, reason in step.left_out.items()]
     if isinstance(leader, JobLeader):
         lines += [f"line {line}: {message}" for line, message in leader.fallbacks.items()]
-    return lines or ["it has run no Grid step, or none since a takeover"]
+    lines = lines or ["it has run no Grid step, or none since a takeover"]
+    times = leader.times
+    if leader.leads and leader.ledger is not None and now is not None:
+        times = leader.ledger.account(now, is_complete=False)
+    if times is not None and item is None:
+        lines += times.explain(is_complete=leader.state is JobState.COMPLETED)
+    return lines
 
 
 def account_of(leader: JobLeader) -> JobAccount:

@@ -17,6 +17,7 @@ from meshwit.peer.protocol.timeline import (
     ROW,
     SURPLUS,
     TimelineLane,
+    TimelinePhase,
     TimelineRecord,
     TimelineView,
     TimelineWindow,
@@ -37,6 +38,8 @@ KEPT_ROWS_MAX: Final = 20_000
 """Bars that are kept with the end of a job."""
 LANES_MAX: Final = 10_000
 MARKS_MAX: Final = 1_000
+PHASES_MAX: Final = 2_000
+"""Beyond this many, the shorter half of a job's phases is dropped."""
 _PACKED: Final = struct.Struct("<IIIIHHB")
 _TIME_MAX: Final = 2**32 - 1
 _encode: Final = msgspec.msgpack.encode
@@ -53,6 +56,7 @@ class Timeline:
         self._ends: list[float] = []
         self._activities: dict[str, int] = {}
         self._marks: list[tuple[float, str]] = []
+        self._phases: list[TimelinePhase] = []
         self._rows = bytearray()
         self._news_at = 0.0
         self._reported = 0, 0
@@ -102,6 +106,13 @@ class Timeline:
                 self._add(begin, min(length, at - begin), item, 1, place, activity, kind)
                 begin = min(at, begin + length)
         self._ends[place] = at
+
+    def add_phase(self, lane: tuple[str, int], begin: float, length: float, kind: int) -> None:
+        """Note a loss in a lane that has a bar. Phases are not part of the `news`."""
+        if lane in self._lanes:
+            self._phases.append(TimelinePhase(self._lanes[lane], round(begin, 3), round(length, 3), kind))
+        if len(self._phases) > PHASES_MAX:
+            self._phases = sorted(self._phases, key=lambda phase: phase.length_s)[PHASES_MAX // 2 :]
 
     def _add(self, begin: float, length: float, item: int, count: int, lane: int, activity: str, kind: int) -> None:
         times = (min(int(begin * 1000), _TIME_MAX), min(round(length * 1000), _TIME_MAX))
@@ -158,7 +169,7 @@ class Timeline:
 
     def _header(self, length_s: float, rows: bytes = b"") -> TimelineRecord:
         lanes = [TimelineLane(peer, worker) for peer, worker in self._lanes]
-        return TimelineRecord(length_s, lanes, list(self._activities), list(self._marks), rows)
+        return TimelineRecord(length_s, lanes, list(self._activities), list(self._marks), rows, list(self._phases))
 
     def view(self, length_s: float, window: TimelineWindow) -> TimelineView:
         """A window of the timeline of a job that has run for `length_s`."""

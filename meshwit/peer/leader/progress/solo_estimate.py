@@ -1,0 +1,181 @@
+"""Estimates how long a step would take on the leading device alone, and how uncertain that is. Core.
+
+The items that ran elsewhere are charged at the pace that the leading device showed on its own items. That is a ratio
+estimate from a sample, so its standard error follows from how much the items vary. Benchmark scores are not used: they
+say little about a user's program.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+SAMPLES_MIN: Final = 3
+"""With fewer, a device's pace cannot be told from the size of its items."""
+SLOW_FIRST_FACTOR: Final = 2.0
+"""A first task is slow if it takes this much longer than every later one. If lower, ordinary variation counts."""
+_SPANS_MAX: Final = 256
+
+
+class BusyTime:
+    """The length of a union of intervals, which are added in the order of their ends."""
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+        self._spans: deque[tuple[float, float]] = deque()
+        self._forgotten_until = -math.inf
+
+    def add(self, begin: float, end: float) -> None:
+        """Add an interval."""
+        begin = max(begin, self._forgotten_until)
+        while self._spans and self._spans[-1][1] >= begin:
+            earlier_begin, earlier_end = self._spans.pop()
+            self.seconds -= earlier_end - earlier_begin
+            begin, end = min(begin, earlier_begin), max(end, earlier_end)
+        self._spans.append((begin, end))
+        self.seconds += end - begin
+        if len(self._spans) > _SPANS_MAX:
+            self._forgotten_until = self._spans.popleft()[1]
+
+
+class Sample(NamedTuple):
+    """Items that counted. `units` is their expected work, and `is_first` marks the first report of a process."""
+
+    items: int
+    units: float
+    work_s: float
+    overhead_s: float
+    is_first: bool
+
+
+@dataclass
+class _Sums:
+    count: int = 0
+    items: int = 0
+    units: float = 0.0
+    work_s: float = 0.0
+    overhead_s: float = 0.0
+    squares: float = 0.0
+
+    def add(self, sample: Sample, sign: int = 1) -> None:
+        self.count += sign
+        self.items += sign * sample.items
+        self.units += sign * sample.units
+        self.work_s += sign * sample.work_s
+        self.overhead_s += sign * sample.overhead_s
+        self.squares += sign * sample.work_s**2 / sample.units
+
+    @property
+    def pace(self) -> float:
+        return max(self.work_s / max(self.units, 1e-12), 1e-18)
+
+    def scatter(self, pace: float) -> float:
+        """Return the weighted sum of the squared relative deviations from a pace."""
+        return max(0.0, self.squares / pace**2 - 2 * self.work_s / pace + self.units)
+
+
+@dataclass
+class DeviceSamples:
+    """The samples of one device in one step."""
+
+    later: _Sums = field(default_factory=_Sums)
+    firsts: list[Sample] = field(default_factory=list)
+    pace_max: float = 0.0
+    item_s_max: float = 0.0
+
+    def add(self, sample: Sample) -> None:
+        """Count a sample."""
+        if sample.is_first:
+            self.firsts.append(sample)
+            return
+        self.later.add(sample)
+        self.pace_max = max(self.pace_max, sample.work_s / sample.units)
+        self.item_s_max = max(self.item_s_max, sample.work_s / sample.items)
+
+    def remove(self, sample: Sample) -> None:
+        """Take back a sample whose attempt was discarded."""
+        if sample.is_first:
+            self.firsts.remove(sample)
+        else:
+            self.later.add(sample, -1)
+
+    @property
+    def slow_first_s(self) -> float:
+        """What the slow first tasks took beyond the later pace."""
+        return sum(map(self._find_excess_s, self.firsts))
+
+    def total(self) -> _Sums:
+        """Sum all samples, with the excess of slow first tasks as overhead."""
+        sums = replace(self.later)
+        for first in self.firsts:
+            excess_s = self._find_excess_s(first)
+            sums.add(first._replace(work_s=first.work_s - excess_s, overhead_s=first.overhead_s + excess_s))
+        return sums
+
+    def _find_excess_s(self, first: Sample) -> float:
+        usual_s = max(self.pace_max * first.units, self.item_s_max * first.items)
+        is_slow = self.later.count >= SAMPLES_MIN and first.work_s > SLOW_FIRST_FACTOR * usual_s
+        return first.work_s - self.later.pace * first.units if is_slow else 0.0
+
+
+class SoloEstimate(NamedTuple):
+    """How much longer a step would take on the leading device alone, and the standard error of that."""
+
+    extra_s: float = 0.0
+    error_s: float = 0.0
+
+
+class StepSamples:
+    """The samples of one step.
+
+    Attributes:
+        busy: when any slot had one of its tasks; `slot_s` is the sum over the slots.
+        home_slots: the most that the leading device has granted.
+    """
+
+    def __init__(self) -> None:
+        self.devices: defaultdict[str, DeviceSamples] = defaultdict(DeviceSamples)
+        self.busy = BusyTime()
+        self.slot_s = 0.0
+        self.home_slots = 1
+
+    def estimate(self, home: str) -> SoloEstimate | None:
+        """Return the estimate; None if the leading device has finished no item."""
+        if self.devices.keys() <= {home} or self.busy.seconds <= 0 or self.slot_s <= 0:
+            return SoloEstimate()
+        others = {name: sums for name, samples in self.devices.items() if (sums := samples.total()).count}
+        if (own := others.pop(home, None)) is None:
+            return None
+        moved_units = sum(sums.units for sums in others.values())
+        moved_items = sum(sums.items for sums in others.values())
+        later = self.devices[home].later
+        total_s = own.work_s + own.overhead_s + own.pace * moved_units
+        total_s += moved_items * later.overhead_s / max(1, later.items)
+        variance = _pool_variance(own, others.values()) * (moved_units**2 / max(own.units, 1e-12) + moved_units)
+        error_s = own.pace * math.sqrt(max(0.0, variance)) + self._find_doubt_s(home)
+        slots = self._count_usable_slots(own.items + moved_items)
+        return SoloEstimate(total_s / slots - self.busy.seconds, error_s / slots)
+
+    def _count_usable_slots(self, items: int) -> float:
+        """The last round may leave slots empty, and a limit such as `-j` would apply on one device too."""
+        rounds = math.ceil(items / self.home_slots)
+        return min(items / rounds, max(1.0, self.slot_s / self.busy.seconds))
+
+    def _find_doubt_s(self, home: str) -> float:
+        """A slow first task may have been a large item, unless the leading device had such a start too."""
+        own = self.devices[home]
+        usual_s = own.slow_first_s / max(1, len(own.firsts))
+        return sum(max(0.0, other.slow_first_s - usual_s * len(other.firsts)) for other in self.devices.values()) / 2
+
+
+def _pool_variance(own: _Sums, others: Iterable[_Sums]) -> float:
+    """Return the relative variance of one unit. Where samples are few, differences between devices count as such."""
+    scatter, freedom = own.scatter(own.pace), own.count - 1
+    for sums in others:
+        has_own_pace = min(own.count, sums.count) >= SAMPLES_MIN
+        scatter += sums.scatter(sums.pace if has_own_pace else own.pace)
+        freedom += sums.count - has_own_pace
+    return scatter / max(1, freedom)
