@@ -336,7 +336,12 @@ export function timelineSection(redraw, id, startTime, endOf, attempts, job) {
             lagging.slice(0, SLOW_SHOWN).map((text) => h('li', null, text)),
           )
         : null,
-      h('details', null, h('summary', null, 'As a table'), table()),
+      h(
+        'details',
+        null,
+        h('summary', null, 'As a table'),
+        h('div.table', { tabindex: 0, role: 'region', 'aria-label': 'Time by device' }, table()),
+      ),
     );
   }
 

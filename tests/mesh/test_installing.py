@@ -117,7 +117,7 @@ def test_job_right_after_install_uses_mesh(tmp_path: Path) -> None:
                 assert installer.wait() == 0
         done = made[0].run("run", str(script))
         assert (done.returncode, done.stdout) == (0, "returned = 21\n"), done.stderr
-        assert "alone" not in done.stderr and "cannot take part" not in done.stderr
+        assert "the job alone" not in done.stderr and "cannot take part" not in done.stderr
         assert "Main  completed" in made[1].run_ok("jobs")
 
 

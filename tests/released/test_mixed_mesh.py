@@ -99,7 +99,10 @@ def test_file_steps_in_a_mixed_mesh_and_after_an_upgrade(released: Path, tmp_pat
     require_netlab()
     (tmp_path / "a.txt").write_text("one two")
     script = tmp_path / "count.wit"
-    script.write_text('Job:Main() { Array:n = Grid.ForEach(p in ["a.txt"]) => Text.WordCount(Files.ReadText(p)); }')
+    script.write_text("""Job:Main() {
+        Grid.ForEach(p in ["a.png"]) => Image.Save(Image.Color(4, 4, Color(1, 2, 3)), p);
+        Array:n = Grid.ForEach(p in ["a.txt"]) => Text.WordCount(Files.ReadText(p));
+    }""")
     run = "run", str(script), "--root", str(tmp_path)
     with members(tmp_path, {"old": released, "new": TODAY}) as (old, new):
         old.up("--new", "--slots", "1")

@@ -64,7 +64,7 @@ class ReportOrigin(NamedTuple):
     units: float = 1.0
 
 
-class Phase(NamedTuple):
+class LostTime(NamedTuple):
     """A loss to draw on the timeline."""
 
     lane: tuple[str, int]
@@ -103,7 +103,7 @@ class TimeLedger:
         self._busy = BusyTime()
         self._devices: defaultdict[str, _Device] = defaultdict(_Device)
         self._steps: defaultdict[int, StepSamples] = defaultdict(StepSamples)
-        self._revocable: OrderedDict[Hashable, tuple[int, Sample, Phase]] = OrderedDict()
+        self._revocable: OrderedDict[Hashable, tuple[int, Sample, LostTime]] = OrderedDict()
         self._closed = SoloEstimate()
         self._closed_busy_s = 0.0
         self._unsampled_s = 0.0
@@ -116,7 +116,7 @@ class TimeLedger:
         if earlier_s:
             self.obstacle = "the job was taken over or resumed"
 
-    def add(self, origin: ReportOrigin, tasks: Sequence[TaskTime], now: float) -> list[Phase]:
+    def add(self, origin: ReportOrigin, tasks: Sequence[TaskTime], now: float) -> list[LostTime]:
         """Count a report, and return the losses that it reveals."""
         device, lane = self._devices[origin.device], (origin.device, origin.worker)
         device.slots = max(device.slots, origin.slots)
@@ -126,10 +126,10 @@ class TimeLedger:
         wait_s = at - begin
         if is_first or origin.device == self.home:
             device.startup_s += wait_s
-            phases = [Phase(lane, begin, wait_s, STARTUP)]
+            phases = [LostTime(lane, begin, wait_s, STARTUP)]
         else:
             device.transfer_s += wait_s
-            phases = [Phase(lane, begin, wait_s, TRANSFER)]
+            phases = [LostTime(lane, begin, wait_s, TRANSFER)]
         self._note_busy(origin, begin, now)
         for task in tasks:
             phases += self._revoke(task.key)
@@ -190,13 +190,16 @@ class TimeLedger:
 
     def _add_task(
         self, origin: ReportOrigin, task: TaskTime, at: float, wait_s: float, *, is_first: bool
-    ) -> list[Phase]:
+    ) -> list[LostTime]:
         device, lane = self._devices[origin.device], (origin.device, origin.worker)
         work_s = max(0.0, task.seconds - task.setup_s - task.stalled_s)
         device.startup_s += task.setup_s
         device.transfer_s += task.stalled_s
-        phases = [Phase(lane, at, task.setup_s, STARTUP), Phase(lane, at + task.setup_s, task.stalled_s, TRANSFER)]
-        repeat = Phase(lane, at + task.seconds - work_s, work_s, REPEATED)
+        phases = [
+            LostTime(lane, at, task.setup_s, STARTUP),
+            LostTime(lane, at + task.setup_s, task.stalled_s, TRANSFER),
+        ]
+        repeat = LostTime(lane, at + task.seconds - work_s, work_s, REPEATED)
         samples = None if origin.step is None else self._steps[origin.step].devices[origin.device]
         if not task.counts:
             device.repeats_s += work_s
@@ -211,7 +214,7 @@ class TimeLedger:
                 self._revocable.popitem(last=False)
         return phases
 
-    def _revoke(self, key: Hashable) -> list[Phase]:
+    def _revoke(self, key: Hashable) -> list[LostTime]:
         if key not in self._revocable:
             return []
         step, sample, repeat = self._revocable.pop(key)
