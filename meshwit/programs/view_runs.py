@@ -168,6 +168,7 @@ class _KeptView:
             except OSError as reason:
                 view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
             view.on_fault = lambda: None
+            stalled_s = self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0  # `finish` resets it
             inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(program.packer, has_processes=False)
         if job.runs <= REPORTED_RUNS:
@@ -183,7 +184,7 @@ class _KeptView:
             changes=changes,
             observations=observed,
             inputs=inputs,
-            stalled_s=self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0,
+            stalled_s=stalled_s,
             signal=0 if faulted.is_set() else reply.signal,
             is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,
         )

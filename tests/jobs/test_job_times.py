@@ -6,6 +6,8 @@ import re
 import pytest
 from PIL import Image
 
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.peer.control import runtime_file
 from tests.jobs.item_requests import ask, await_job
 from tests.mesh.devices import wait_for
 from tests.programs.hosts import Shell, own_devices
@@ -33,6 +35,17 @@ def test_an_attached_command(mesh):
     assert CLOSING.search(other.run_ok("status", job))
     assert "on d1, work " in laptop.run_ok("explain", job)
     assert sorted(bar[4] for bar in ask(other, f"jobs/{job}/timeline")["bars"]) == [1, 2]
+
+
+def test_waiting_for_files_in_a_view_is_transfer(mesh):
+    shell, laptop, _ = mesh
+    shell("head -c 20000000 /dev/urandom >large; echo large >name")
+    shell(f"each --title reading {AWAY} 'cksum $(cat {{}})' ::: name")
+    job = await_job(laptop, "reading")
+    with laptop.host.entered():
+        client = ControlClient(*next(iter(runtime_file.list_running(laptop.home))))
+        (device,) = client.call(f"jobs/{job}/times", dict)["devices"]
+    assert device["transfer_s"] > 0  # with a single run, all other waiting is start-up
 
 
 def test_a_detached_command(mesh):

@@ -119,7 +119,7 @@ def test_a_run_that_waited_for_files_and_was_repeated(wrap):
     account = ledger.account(19.0, is_complete=True)
     den = account.devices[1]
     assert (den.work_s, den.startup_s, den.transfer_s, den.repeats_s) == (0, 1, 7, 5)
-    assert account.alone_s == 6
+    assert "repeats" in account.why_no_estimate
     assert (("den", 0), 8, 5, REPEATED) in phases
 
 

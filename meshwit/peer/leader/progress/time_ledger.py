@@ -106,6 +106,8 @@ class TimeLedger:
         self._revocable: OrderedDict[Hashable, tuple[int, Sample, LostTime]] = OrderedDict()
         self._closed = SoloEstimate()
         self._closed_busy_s = 0.0
+        self._repeated_s = 0.0
+        """The length of the discarded and retried attempts, which one device might have needed too."""
         self._unsampled_s = 0.0
         """The length of the work of which the leading device did no part."""
 
@@ -203,6 +205,7 @@ class TimeLedger:
         samples = None if origin.step is None else self._steps[origin.step].devices[origin.device]
         if not task.counts:
             device.repeats_s += work_s
+            self._repeated_s += work_s
             return [*phases, repeat]
         device.work_s += work_s
         if samples is not None and origin.step is not None:
@@ -222,6 +225,7 @@ class TimeLedger:
         self._steps[step].devices[name].remove(sample)
         self._devices[name].work_s -= sample.work_s
         self._devices[name].repeats_s += sample.work_s
+        self._repeated_s += sample.work_s
         return [repeat]
 
     def _estimate(self, elapsed_s: float) -> float | str:
@@ -235,7 +239,9 @@ class TimeLedger:
             else:
                 alone_s += estimate.extra_s
                 error_s += estimate.error_s
+        slots = sum(device.slots for device in self._devices.values())
         doubts = {
+            "repeats took a large part of the time, and might do so there too": self._repeated_s / slots,
             "it ran no tasks that compare with those of the other devices": unsampled_s,
             "the tasks are too few for how much their lengths differ": error_s,
             "several steps ran at the same time": max(0.0, self._closed_busy_s - self._busy.seconds),
