@@ -142,6 +142,8 @@ class PathKinds:
             return PathKind.DEVICE
         if path in self._roots.software or path in known_tools.SYSTEM_SOFTWARE.entries:
             return PathKind.SOFTWARE
+        if self._inside.startswith(path + b"/"):  # a job in a cache folder may have further data beside its own folder
+            return inherited
         is_listed = path in self._roots.tool_state or name_database(path) in self._roots.tool_state
         if is_listed or known_tools.TOOL_STATE_NAMES.matches(path) or self._is_tagged(path):
             return PathKind.TOOL_STATE

@@ -45,7 +45,7 @@ def test_what_a_command_names_is_data():
     assert all(map(kinds.is_data, (b"/u/.cache/out/a", b".c/in/a.txt")))
     assert all(map(kinds.is_tool_state, (b"/u/.cache/other", b".c/a", b"/u/.cache/out/__pycache__")))
     assert PathKinds(b"/w", PathRoots(declared=frozenset({b"/w/log"})), [b"log"]).is_tool_state(b"log")
-    assert kinds_of(b"/u/.cache/job").is_data(b"a")
+    assert all(map(kinds_of(b"/u/.cache/job").is_data, (b"a", b"/u/.cache/results")))
     assert kinds_of(changed={b".new/CACHEDIR.TAG"}).is_tool_state(b".new/a")
 
 
