@@ -113,6 +113,7 @@ class BlobStore:
         try:
             part.parent.mkdir(parents=True, exist_ok=True)
             write(part)
+            os.utime(part)  # a link to an older file would look unused
             with part.open("rb") as file:
                 blob = self.bind(file_hash(file), part.stat().st_size, DEFAULT_MEDIA_TYPE)
             self._place(blob.hash).parent.mkdir(exist_ok=True)

@@ -23,9 +23,15 @@ def test_a_change_to_the_environment_shows_in_the_next_run(away, form):
     assert away("; ".join([ACTIVATE, *(form.format(step=step, show=SHOW) for step in STEPS)])).stdout == expected
 
 
-def test_runs_that_update_a_file_of_the_environment_stay_serial(both):
-    count = "n=$(cat env/lib/p/n); sleep 0.5; echo $((n + {})) > env/lib/p/n"
-    assert both(f"{ACTIVATE}; echo 0 > env/lib/p/n; each '{count}' ::: 1 2 3 4 5 6; cat env/lib/p/*").stdout == "21\n"
+@pytest.mark.parametrize("file", ["env/lib/p/n", "env/lib/p/n.py"])
+def test_runs_that_update_a_file_of_the_environment_stay_serial(both, file):
+    count = f"n=$(cat {file}); sleep 0.5; echo $((n + {{}})) > {file}"
+    assert both(f"{ACTIVATE}; echo 0 > {file}; each '{count}' ::: 1 2 3 4 5 6; cat env/lib/p/*").stdout == "21\n"
+
+
+def test_a_project_that_is_its_own_environment_has_data_in_lib(both):
+    line = "mkdir lib; VIRTUAL_ENV=$PWD each 'ls lib | wc -l; sleep 1; touch lib/{}' ::: a b c"
+    assert sorted(both(line).stdout.split()) == ["0", "1", "2"]
 
 
 def test_buffered_appends_of_concurrent_runs_are_merged_without_repeats(both):

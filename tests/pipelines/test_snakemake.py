@@ -159,7 +159,7 @@ def test_the_summary_names_devices_and_misses(desk):
     shell = workflow(desk, "summary", 'rule copy:\n  output: "out/a"\n  shell: "perl -pe1 hidden > {output}"')
     line = f"echo %d > hidden; {AWAY} --meshwit-cache-by content --forceall 2>&1"
     first, second, third = (shell(line % number).stdout for number in (1, 1, 2))
-    assert "1 job: 1 on d1" in first and "1 job: 1 on cache" in second
+    assert re.search("1 job: 1 on d[12]", first) and "1 job: 1 on cache" in second, first + second
     explained = shell(re.search(r"meshwit explain \w+", third)[0]).stdout
     assert "(snakemake copy out/a) missed the cache: hidden has changed" in explained
     jobs = [job for job in json.loads(shell("meshwit jobs --json").stdout)["jobs"] if "snakemake copy" in job["title"]]

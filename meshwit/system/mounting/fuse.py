@@ -29,6 +29,8 @@ _FEATURES: Final = (
     _ASYNC_READ | _ATOMIC_O_TRUNC | _BIG_WRITES | _DONT_MASK | _PARALLEL_DIROPS | _MAX_PAGES | _CACHE_SYMLINKS
 )
 _WRITEBACK_CACHE: Final = 1 << 16
+_FLUSHES_MINOR: Final = 32
+"""That of Linux 5.10. Earlier kernels may let `close` return before a buffered file has been written."""
 _DIRECT_IO, _KEEP_CACHE = 1, 2
 _SET_MODE, _SET_SIZE, _SET_ATIME, _SET_MTIME, _SET_MTIME_NOW = 1, 8, 1 << 4, 1 << 5, 1 << 8
 _INVALIDATE_INODE, _INVALIDATE_ENTRY = 2, 3
@@ -225,6 +227,7 @@ class FuseConnection:
     def _initialize(self, _: int, body: memoryview) -> bytes:
         _, self.minor, read_ahead, offered = struct.unpack_from("<4I", body)
         limits = 64, 48, _WRITE_BYTES_MAX, 1, _WRITE_BYTES_MAX // 4096, 0
+        self._files.buffers_writes &= self.minor >= _FLUSHES_MINOR
         wanted = _FEATURES | (_WRITEBACK_CACHE if self._files.buffers_writes else 0)
         return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & wanted, *limits)
 

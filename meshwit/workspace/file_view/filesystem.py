@@ -476,7 +476,8 @@ class ViewFilesystem:
         try:
             return content.read(self._layer.source, offset, size)
         except (ViewFaultError, OSError) as error:
-            if node.appenders < node.handles or offset >= content.inherited:
+            is_recall = isinstance(error, ViewFaultError) and error.fault.kind is ViewFaultKind.RECALLED
+            if is_recall or node.appenders < node.handles or offset >= content.inherited:
                 raise
             content.gap, missing = error, min(size, content.inherited - offset)
             return bytes(missing) + content.read(self._layer.source, content.inherited, size - missing)

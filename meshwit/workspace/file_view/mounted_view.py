@@ -95,9 +95,9 @@ def find_exempt(folder: bytes) -> bytes:
 
 
 def find_libraries(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
-    """The `ViewShape.libraries` for a job's folder. The rest of an environment may hold projects and their data."""
-    folders = (root + name for root in (roots or NO_ROOTS).software for name in (b"/lib", b"/lib64"))
-    return frozenset(path for path in folders if not (folder + b"/").startswith(path + b"/"))
+    """The `ViewShape.libraries` for a job's folder. There are none in a project that is its own environment."""
+    others = (root for root in (roots or NO_ROOTS).software if not (folder + b"/").startswith(root + b"/"))
+    return frozenset(root + name for root in others for name in (b"/lib", b"/lib64"))
 
 
 class MountedView:

@@ -280,7 +280,8 @@ class WriteLayer:
         if node.status is not None and self._unchanged.get(node.origin) is node:
             assert node.parent is not None
             del self._unchanged[node.origin]
-            self.record.depend(node.origin, node.status, Dependence.NAME)
+            may_have_read = node.is_software and is_code(node.origin)  # see `depend`
+            self.record.depend(node.origin, node.status, Dependence.CONTENT if may_have_read else Dependence.NAME)
             node.parent.children[node.name] = node
             self.own(node.parent)
 
