@@ -21,7 +21,7 @@ def run_cached(shell, command, *edits, option="--cache"):
         ("import csv, sys; print(*csv.reader(open(sys.argv[1])))", "python script"),
         ("import library, sys; print(open(sys.argv[1]).read())", "python script"),
         ("console.log(require('fs').readFileSync(process.argv[2]))", "node script"),
-        ("class Sum { public static void main(String[] a) {} }", "java Sum"),
+        ("class Sum { public static void main(String[] a) { new java.io.File(a[0]).length(); } }", "java Sum"),
         ('wc -l < "$1"', "sh script"),
     ],
     ids=["python", "python with a module", "node", "java", "sh"],

@@ -80,7 +80,7 @@ def test_attack_private_files_are_not_served(tmp_path):
 def test_a_run_that_needs_a_private_file_runs_at_home(both, desk):
     both.variables |= NO_RECALL
     both("mkdir -p ~/.ssh; echo very-secret > ~/.ssh/id; echo hidden > ignored; echo ignored > .meshwitignore")
-    for path in ("~/.ssh/id", "ignored", "$(find $MESHWIT_HOME -name '*key*' -type f | head -1)"):
+    for path in ("~/.ssh/id", "ignored", "$(find ~/.config/meshwit -name '*key*' -type f | head -1)"):
         done = both(f'p={path}; each "sleep 0.3; cat $p 2>/dev/null | cksum; : {{}}" ::: $(seq 8)')
         assert done.stdout == both(f"cksum < {path}").stdout * 8 and "needed a private file" in done.stderr
     assert not [
