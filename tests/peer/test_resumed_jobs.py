@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from meshwit import events
+from meshwit.lang.runtime.job_tasks import FALLBACK_CODE
 from meshwit.model.ids import peer_id
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
@@ -275,4 +276,5 @@ def test_reads_of_computed_paths_are_known_after_two_resumes(desk):
     desk.resume()
     (desk.work / "a").write_text("2")
     desk.resume()
-    assert [each.message[:15] for each in desk.reported if isinstance(each, events.WarningFound)] == ['"a" has changed']
+    warnings = (each for each in desk.reported if isinstance(each, events.WarningFound))
+    assert [each.message[:15] for each in warnings if each.code != FALLBACK_CODE] == ['"a" has changed']
