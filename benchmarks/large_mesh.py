@@ -2,6 +2,7 @@
 
 Each peer has a network namespace and one slot, and tasks only sleep. `--workers` sets the number of peers.
 Multicast is blocked, as in most clusters: otherwise this machine would process every mDNS answer once per peer.
+The peers use file views, unless `MESHWIT_FILE_VIEW` is `off`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from pathlib import Path
 import psutil
 
 from benchmarks.ratio import Verdict, at_most, main, measure, report
-from tests.accounts import PATH
+from meshwit.workspace.file_view.availability import is_wanted
+from tests.accounts import COPIES, PATH
 from tests.mesh.devices import ROOT, Device, devices, wait_for
 from tests.programs.hosts import Shell
 from tests.released.releases import FOLDER, Release, environment
@@ -52,7 +54,7 @@ def start_mesh(count: int, *options: str, code: Path = ROOT) -> Iterator[list[De
     with tempfile.TemporaryDirectory(dir="/srv") as base, devices(count, Path(base)) as (lab, made):
         (work := Path(base, "work")).mkdir()
         for device in made:
-            device.variables |= environment(code) | {"PATH": PATH}
+            device.variables |= environment(code) | {"PATH": PATH} | ({} if is_wanted(os.environ) else COPIES)
             lab.block_multicast(device.host.index)
         made[0].up("--new", "--slots", "1")
         made[0].wait_until_up()
