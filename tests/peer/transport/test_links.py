@@ -254,6 +254,7 @@ def test_killed_process_is_detected_immediately(tmp_path):
                 a.links.keep(b, [("127.0.0.1", port)])
                 await a.until(lambda: a.ups() == 1)
                 child.kill()
+                child.wait()  # it closes its sockets one by one, and a redial could still reach the listener
                 await a.until(lambda: a.downs())
                 assert a.downs()[0].kind == "closed"
                 await a.until(lambda: a.failed)
