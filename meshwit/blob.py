@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Protocol
+from typing import TYPE_CHECKING, BinaryIO, Final, Protocol
 
 from meshwit.lazy import lazy_module
 
@@ -13,6 +13,13 @@ if TYPE_CHECKING:
     import mimetypes
 else:
     mimetypes = lazy_module("mimetypes")
+TRANSIENT_PREFIX: Final = "0" * 32
+"""No content can be found whose hash begins like this."""
+
+
+def is_transient(hash: str) -> bool:
+    """Return whether a blob has a random name instead of a hash; see `workspace.transient_contents`."""
+    return hash.startswith(TRANSIENT_PREFIX)
 
 
 class BlobSource(Protocol):

@@ -28,7 +28,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from meshwit.blob import Blob, size_text
+from meshwit.blob import TRANSIENT_PREFIX, Blob, is_transient, size_text
 from meshwit.codec import WireType
 from meshwit.files.atomic_write import open_atomically, write_private
 from meshwit.files.cache_quota import record_write_error
@@ -121,6 +121,17 @@ class BlobStore:
         finally:
             part.unlink(missing_ok=True)
         return blob
+
+    def put_transient(self, write: Callable[[Path], None]) -> Blob:
+        """Store the file that a function writes under a random name. Raises OSError.
+
+        It must be larger than one chunk of a transfer, because the name of a smaller blob is the hash of that chunk.
+        """
+        place = self._place(name := TRANSIENT_PREFIX + secrets.token_hex(16))
+        place.parent.mkdir(parents=True, exist_ok=True)
+        write(place)  # nobody knows the name yet
+        os.utime(place)
+        return self.bind(name, place.stat().st_size, DEFAULT_MEDIA_TYPE)
 
     def name(self, blob: Blob) -> str:
         """The display name of the file last stored with these bytes; empty if unknown here."""
@@ -268,7 +279,7 @@ class BlobStore:
             except OSError:
                 shutil.copyfile(source, name)
             with name.open("rb") as file:
-                if file_hash(file) != hash:
+                if not is_transient(hash) and file_hash(file) != hash:
                     return None
             replace_with_same_content(name, place)
             os.utime(place)

@@ -17,6 +17,9 @@ from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredCont
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.observations import TaskObservations
+from meshwit.workspace.transient_contents import (
+    BundledParts,
+)
 
 T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
@@ -83,6 +86,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         traces_inputs: a view returns `RunReply.inputs`, for the run cache.
         cache_query: run nothing, and answer this.
         pipes_stdin: `stdin` is a pipe. A file would start again when it is opened as `/dev/stdin`.
+        takes_transient: a view may return its files as `transient_contents`.
     """
 
     command: bytes
@@ -122,6 +126,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     traces_inputs: bool = False
     cache_query: CacheQuery | None = None
     pipes_stdin: bool = False
+    takes_transient: bool = False
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -168,6 +173,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     is_unguarded: bool = False
     is_borrowed: bool = False
     stalled_s: float = 0.0
+    parts: BundledParts = {}
 
     @property
     def status(self) -> int:
@@ -202,8 +208,8 @@ def derive_view_proof(secret: str) -> str:
 
 def pack(message: RunRequest | RunReply, contents: Iterable[Content | None], store: BlobSource) -> Packed:
     """Encode a message that refers to these contents."""
-    blobs = dict.fromkeys(each for each in contents if isinstance(each, StoredContent))
-    return msgspec.msgpack.encode(message), [each.bind(store) for each in blobs]
+    blobs = {each.hash: each for each in contents if isinstance(each, StoredContent)}
+    return msgspec.msgpack.encode(message), [each.bind(store) for each in blobs.values()]
 
 
 def unpack(packed: Any, kind: type[T]) -> T:

@@ -122,6 +122,7 @@ class CallerFolder:
     Attributes:
         token: identifies the job in requests.
         has_cache: False if it is not the caller's own folder, with which the run cache must be compared.
+        takes_transient: replies are only applied to the folder, and none comes from a lender; see `transient_contents`.
         requirements: what the job asks of its devices; part of the identity of a cached run.
         secret: see `HOME_VARIABLE`.
         view: the terms on which runs may use a file view; None if they use copies.
@@ -140,6 +141,7 @@ class CallerFolder:
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
         self.view: ViewTerms | None = None
         self.has_cache = True
+        self.takes_transient = False
         self.requirements: Sequence[str] = ()
         self.search_path = environment.get("PATH")
         self._environment, self.is_unrestricted = environment, False
@@ -243,6 +245,7 @@ class CallerFolder:
             view=self.view if has_view else None,
             local_paths=options.local_paths,
             traces_inputs=traces_inputs,
+            takes_transient=self.takes_transient and not options.cache,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]

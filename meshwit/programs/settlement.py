@@ -44,10 +44,11 @@ from meshwit.workspace.entries import (
 from meshwit.workspace.file_view.availability import UNGUARDED_NOTE
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
-from meshwit.workspace.path_kinds import (
-    PathKinds,
-)
+from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
+from meshwit.workspace.transient_contents import (
+    restore_parts,
+)
 from meshwit.workspace.wasted_work import WastedWork
 
 if TYPE_CHECKING:
@@ -134,6 +135,8 @@ class Settlement:
             reply = unpack(packed, RunReply)
         except ValueError as reason:
             reply = RunReply().failed(str(reason))
+        if self._folder.takes_transient:
+            restore_parts(reply.changes, reply.parts)
         try:
             outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
@@ -173,6 +176,7 @@ class Settlement:
             findings=CopyFindings(),
             observations=reply.observations and TaskObservations(),
             inputs=None,
+            parts={},
         )
         needs_check = (not attempt.is_home or attempt.findings.is_approximate) and not reply.timed_out
         needs_check &= not (self.trusts_view_failures and attempt.observations)

@@ -20,6 +20,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.bench.capabilities import find_arch
 from meshwit.blob import Blob
+from meshwit.files.blob_store import BlobStore
 from meshwit.programs.messages import RunReply
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_host import RunHost
@@ -28,7 +29,7 @@ from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths, list_instruction_sets
 from meshwit.system.mounting.launcher_client import LauncherLink, describe_obstacle
-from meshwit.workspace.entries import Content
+from meshwit.workspace.entries import Content, ContentPacker
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
@@ -38,6 +39,10 @@ from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import find_roots
+from meshwit.workspace.transient_contents import (
+    TransientPacker,
+    list_parts,
+)
 
 IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0
@@ -170,7 +175,7 @@ class _KeptView:
             view.on_fault = lambda: None
             stalled_s = self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0  # `finish` resets it
             inputs = view.take_trace()
-            changes, observed, read_blocks, *_ = view.finish(program.packer, has_processes=False)
+            changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
         if observed.fault and observed.fault.kind not in (
@@ -182,6 +187,7 @@ class _KeptView:
         return msgspec.structs.replace(
             reply,
             changes=changes,
+            parts=list_parts(changes),
             observations=observed,
             inputs=inputs,
             stalled_s=stalled_s,
@@ -264,6 +270,13 @@ def _list_paths(caller: CallerProfile, local_paths: Sequence[bytes]) -> DevicePa
         raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")
     paths = list_device_paths(caller.user, is_home=caller.device == _HOME)._replace(generated=caller.account_files)
     return paths.replacing(map_local_paths(local_paths, variables, caller.user))
+
+
+def _choose_packer(program: RunningProgram, caller: CallerProfile) -> ContentPacker:
+    can_arrive = caller.device == _HOME or caller.fetches_transient
+    if program.request.takes_transient and can_arrive and isinstance(store := program.host.store, BlobStore):
+        return TransientPacker(store)
+    return program.packer
 
 
 def _adapt(program: RunningProgram, job: _Job) -> RunningProgram:

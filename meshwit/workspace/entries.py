@@ -35,6 +35,13 @@ class StoredContent(msgspec.Struct, frozen=True, array_like=True):
         return Blob(self.hash, self.size, "application/octet-stream", store)
 
 
+class BundledContent(StoredContent, frozen=True):
+    """A part of a blob. Messages cannot express it; see `transient_contents.BundledParts`."""
+
+    offset: int
+    length: int
+
+
 Content: TypeAlias = bytes | StoredContent
 
 
@@ -162,6 +169,10 @@ def stored_content(blob: Blob) -> StoredContent:
 
 def open_content(content: Content, store: BlobSource) -> BinaryIO:
     """Open content for reading. Raises OSError."""
+    if isinstance(content, BundledContent):
+        with content.bind(store).open() as bundle:
+            bundle.seek(content.offset)
+            return io.BytesIO(bundle.read(content.length))
     return io.BytesIO(content) if isinstance(content, bytes) else content.bind(store).open()
 
 
@@ -174,4 +185,6 @@ def read_end(content: Content, store: BlobSource, size: int) -> bytes:
 
 def content_size(content: Content) -> int:
     """The number of bytes."""
+    if isinstance(content, BundledContent):
+        return content.length
     return len(content) if isinstance(content, bytes) else content.size

@@ -19,16 +19,23 @@ CACHE_FOLDER: Final = "__pycache__"
 
 
 def join_inside(folder: Path, path: bytes) -> Path:
-    """Join a folder and a path. Raises ValueError if the path leaves it, or is not a valid name on this system."""
+    """Join a folder and a path. Raises as `check_inside`."""
+    check_inside(path)
+    return folder / os.fsdecode(path)
+
+
+def check_inside(path: bytes) -> None:
+    """Raise ValueError if a relative path leaves its folder, or is not a valid name on this system."""
     for part in path.split(b"/"):
         if part in (b"", b".", b"..") or b"\0" in part or (os.sep == "\\" and _SPECIAL_ON_WINDOWS.search(part)):
             raise ValueError(f"{display_path(path)} is not a valid path inside the folder")
-    return folder / os.fsdecode(path)
 
 
 def parents(path: bytes) -> Iterator[bytes]:
     """The folders above a path, outermost first, without the root."""
-    return (path[: found.start()] for found in re.finditer(b"/", path) if found.start())
+    end = 0
+    while (end := path.find(b"/", end + 1)) > 0:
+        yield path[:end]
 
 
 def is_bytecode(path: bytes) -> bool:

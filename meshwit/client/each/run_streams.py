@@ -155,6 +155,7 @@ class RunStreams:
         self._is_private = is_private or placement.requires.strip() == "mine" or bool(placement.local_paths)
         audience = Audience.HOME if peer is None else Audience.OWNER if self._is_private else Audience.OTHERS
         self.folder = CallerFolder(Path.cwd(), self.store, dict(os.environ), audience)
+        self.folder.takes_transient = not self.borrows
         asked = placement.requires, placement.resources.requirement
         self.folder.requirements = list_conditions(*map(parse_requirement, asked))
         home = {HOME_VARIABLE: f"{self.folder.secret}:{os.fsencode(self.folder.folder).hex()}"}

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from meshwit.blob import is_transient
 from meshwit.files.blob_store import BlobStore, file_hash
 from meshwit.files.cache_quota import record_write_error
 from meshwit.peer.blobs.effects import KeepOutcome
@@ -78,7 +79,7 @@ class PartialFile:
         """Check the hash of the whole. If it is correct, the file enters the store under its name, and True is
         returned."""
         with self._path.open("rb") as file:
-            if file_hash(file) != self.hash:
+            if not is_transient(self.hash) and file_hash(file) != self.hash:
                 return False
         replace_with_same_content(self._path, self._store.part_path(self.hash).with_name(self.hash[2:]))
         with contextlib.suppress(OSError):

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, assert_never
 
 import msgspec
 
+from meshwit.blob import is_transient
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId, id_text
 from meshwit.peer.blobs.blob_fetch import UNASKED, BlobFetch
@@ -123,7 +124,8 @@ class BlobTransfers:
             settings=self._settings,
             linked=self._linked,
             room=self._room,
-            site=self._site,
+            # Whoever learns the name of a transient blob could offer any content for it.
+            site=self._site._replace(linked_peers=tuple) if is_transient(hash.hex()) else self._site,
             now=now,
         )
         self._held.pop(hash, None)

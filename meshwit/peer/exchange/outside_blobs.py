@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from meshwit.blob import is_transient
 from meshwit.files.blob_store import BlobStore
 from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.partial_file import PartialFile
@@ -89,6 +90,8 @@ class OutsideBlobs:
 
     async def fetch_results(self, blobs: Sequence[BlobRef]) -> None:
         """Fetch a lender's blobs into the device's store. Raises OSError."""
+        if any(is_transient(name) for name, _ in blobs):  # it could replace such a result after its verification
+            raise BlobError("its results are not named by their content")
         total = sum(size for _, size in blobs)
         free = min(shutil.disk_usage(each.folder).free for each in (self.store, self._main))
         if self._arriving_bytes + total > free / 2:

@@ -48,13 +48,16 @@ from meshwit.workspace.entries import (
     open_content,
 )
 from meshwit.workspace.paths import (
+    check_inside,
     display_path,
     have_same_start,
-    join_inside,
     link_destination,
     listed_spelling,
     parents,
     status_of,
+)
+from meshwit.workspace.transient_contents import (
+    remove_transient,
 )
 
 _file_locks = lazy_module("meshwit.system.mounting.file_locks")  # it exists only on Linux
@@ -175,7 +178,7 @@ class Destination:
     def _check_paths(self, attempt: Attempt) -> Discard | None:
         for path, change in attempt.changes.items():
             try:
-                join_inside(self._folder, path.removeprefix(b"/") if attempt.observations or attempt.is_home else path)
+                check_inside(path.removeprefix(b"/") if attempt.observations or attempt.is_home else path)
             except ValueError:
                 return Discard(DiscardReason.UNUSABLE, f"changed {display_path(path)}, which is not a valid path here")
             if change.kind is EntryKind.OMITTED or (change.content is None and not change.source):
@@ -217,6 +220,7 @@ class Destination:
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
                         return describe_conflict(edited)
+                    remove_transient(attempt.changes, self._store)
                     notes = journal.commit(plan.transaction, record.write)
         except (OverflowError, ValueError) as reason:
             return Discard(DiscardReason.UNUSABLE, f"returned invalid changes ({reason})")

@@ -30,6 +30,9 @@ from meshwit.workspace.commits.validation import Attempt, CurrentPath, FileActio
 from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status, open_content
 from meshwit.workspace.folder_listing import staging_name
 from meshwit.workspace.paths import display_path, parents, status_of
+from meshwit.workspace.transient_contents import (
+    link_transient,
+)
 
 
 class StagedFile(NamedTuple):
@@ -135,14 +138,17 @@ class TransactionPlan:
         file = self._folder / os.fsdecode(spare)
         checksum = None
         assert change.content is not None
-        with open_content(change.content, store) as content:
-            if change.same_as:
-                is_new = change.same_as in self._spares and not change.is_file
-                original = self._spares[change.same_as] if is_new else change.same_as
-                SYSTEM.hard_link(self._folder / os.fsdecode(original), file)
-            elif change.kind is EntryKind.LINK:
-                file.symlink_to(os.fsdecode(content.read()))
-            else:
+        if change.same_as:
+            is_new = change.same_as in self._spares and not change.is_file
+            original = self._spares[change.same_as] if is_new else change.same_as
+            SYSTEM.hard_link(self._folder / os.fsdecode(original), file)
+        elif change.kind is EntryKind.LINK:
+            assert isinstance(change.content, bytes)
+            file.symlink_to(os.fsdecode(change.content))
+        elif not is_append and change.mode & MODE_FOR_SYNC and link_transient(change.content, store, file):
+            sync_paths([file])  # that is due within a second anyway, and saves reading it for a checksum
+        else:
+            with open_content(change.content, store) as content:
                 checksum = _copy_content(content, file)
         if is_append:
             step = Appended(path, spare, now.size, now.modified_ns, file.stat().st_size, checksum or 0)
@@ -178,7 +184,8 @@ class TransactionPlan:
         modified_ns = self._time_of(change)
         os.utime(file, ns=(modified_ns, modified_ns))
         # On a disk with coarse times, concurrent runs would take the new version for the one that they saw.
-        if not change.modified_ns and describe_status(file.stat()).version[2:] == replaced.version[2:]:
+        may_look_unchanged = not change.modified_ns and replaced.kind is not EntryKind.ABSENT
+        if may_look_unchanged and describe_status(file.stat()).version[2:] == replaced.version[2:]:
             os.utime(file, ns=(modified_ns, modified_ns + 2 * 10**9))
 
     def _time_of(self, change: PathEntry) -> int:

@@ -59,6 +59,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
         account_files: the contents that these files have on other devices; see `complete_account_files`.
         ports: those on which its device listened, for the time when it cannot be asked. None if they are unknown.
         roots: None if the caller is of a release that takes all paths for data.
+        fetches_transient: its peer accepts the blobs of `transient_contents`, which earlier releases reject.
     """
 
     device: str
@@ -72,6 +73,7 @@ class CallerProfile(msgspec.Struct, frozen=True):
     account_files: dict[bytes, bytes] = {}
     ports: frozenset[int] | None = None
     roots: PathRoots | None = None
+    fetches_transient: bool = False
 
 
 class DescribeCaller(msgspec.Struct, frozen=True, tag=0):

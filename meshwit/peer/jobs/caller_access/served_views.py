@@ -55,9 +55,7 @@ from meshwit.workspace.file_view.queries import (
 from meshwit.workspace.file_view.sent_software import StandInFiles
 from meshwit.workspace.file_view.view_variables import select_shared
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import (
-    find_roots,
-)
+from meshwit.workspace.path_kinds import find_roots
 
 
 def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str], python: str = "") -> CallerProfile:
@@ -101,7 +99,7 @@ class _ServedJob:
     def _caller(self) -> CallerProfile:
         caller = describe_caller(self._me, self.folder, self._variables, self._python)
         if self.stand_in is None:
-            return caller
+            return msgspec.structs.replace(caller, fetches_transient=True)
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
         return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
