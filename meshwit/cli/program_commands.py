@@ -27,6 +27,9 @@ AttachedOptions: TypeAlias = Annotated[
 CacheBy: TypeAlias = Annotated[
     CacheMode | None, Option("--cache-by", help="Use the cache. With `content`, a file's new time alone is no change.")
 ]
+LiveOption: TypeAlias = Annotated[
+    list[str] | None, Option("--live", metavar="PATH", help="Receive this log or checkpoint while the command runs.")
+]
 _BROKEN_PIPE: Final = 141
 
 

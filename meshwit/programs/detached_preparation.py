@@ -55,6 +55,8 @@ class AwayFolder(CallerFolder):
         needs = CommandNeeds(
             command, self.folder, self._environment, values, options.local_paths, top_names=self.traits.top_names
         )
+        if options.live:
+            raise UnsentPathError(f"the live path {options.live[0]}")
         if needs.outside and (self.view is None or needs.names_device):
             raise UnsentPathError(needs.outside.replace(str(self.folder), "the folder's real path"))
         for path in needs.paths:

@@ -16,6 +16,7 @@ from meshwit.files.program_control import ControlKey
 from meshwit.workspace.entries import Content, CopyFindings, Entries, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.input_trace import InputTrace
+from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import TaskObservations
 from meshwit.workspace.transient_contents import (
     BundledParts,
@@ -87,6 +88,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         cache_query: run nothing, and answer this.
         pipes_stdin: `stdin` is a pipe. A file would start again when it is opened as `/dev/stdin`.
         takes_transient: a view may return its files as `transient_contents`.
+        live: its view sends these while it runs.
     """
 
     command: bytes
@@ -127,6 +129,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     cache_query: CacheQuery | None = None
     pipes_stdin: bool = False
     takes_transient: bool = False
+    live: LivePaths | None = None
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):

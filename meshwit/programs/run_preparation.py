@@ -31,6 +31,7 @@ from meshwit.workspace.copies.snapshots import FolderSnapshot, FolderView, NotPo
 from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience, FolderListing
+from meshwit.workspace.live_paths import LivePaths, resolve_live_paths
 from meshwit.workspace.path_kinds import PathRoots, find_roots
 from meshwit.workspace.paths import display_path
 
@@ -57,6 +58,7 @@ class CommandOptions(NamedTuple):
         cache: restore the result of an earlier run whose inputs were the same, instead of running.
         pipes_stdin: input arrives through a pipe, instead of as a file.
         cache_by: a `CacheMode`; if it is empty, the variables decide.
+        live: files, folders and patterns that reach the caller while a run works.
     """
 
     include: Sequence[str] = ()
@@ -68,6 +70,7 @@ class CommandOptions(NamedTuple):
     cache: bool = False
     pipes_stdin: bool = True
     cache_by: str = ""
+    live: Sequence[str] = ()
 
 
 class PreparedRun(NamedTuple):
@@ -121,6 +124,7 @@ class CallerFolder:
 
     Attributes:
         token: identifies the job in requests.
+        job, title: name its journal, for live files. `Settlement` sets them.
         has_cache: False if it is not the caller's own folder, with which the run cache must be compared.
         takes_transient: replies are only applied to the folder, and none comes from a lender; see `transient_contents`.
         requirements: what the job asks of its devices; part of the identity of a cached run.
@@ -140,6 +144,7 @@ class CallerFolder:
         self.folder, self.store, self.audience = folder, store, audience
         self.token, self.secret = secrets.token_hex(8), secrets.token_hex(16)
         self.view: ViewTerms | None = None
+        self.job, self.title = self.token, ""
         self.has_cache = True
         self.takes_transient = False
         self.requirements: Sequence[str] = ()
@@ -218,8 +223,9 @@ class CallerFolder:
             why, is_alone = f"has files that cannot be copied ({reason})", True
         in_place = options.in_place or bool(why)
         is_pinned = in_place or audience >= Audience.HOME or is_for_views
-        traces_inputs = options.cache and self.has_cache and has_view and not options.local_paths
+        traces_inputs = options.cache and self.has_cache and has_view and not (options.local_paths or options.live)
         variables = {**(_SET_BY_SHELL if traces_inputs else {}), **self._variables.select(needs, options.variables)}
+        live = resolve_live_paths(options.live, self.folder)
         request = RunRequest(
             command=os.fsencode(command),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -246,6 +252,7 @@ class CallerFolder:
             local_paths=options.local_paths,
             traces_inputs=traces_inputs,
             takes_transient=self.takes_transient and not options.cache,
+            live=LivePaths(live, self.job, self.title) if live else None,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -301,6 +308,8 @@ class CallerFolder:
         return CommandNeeds(command, self.folder, self._environment, values, options.local_paths)
 
     def _patterns(self, needs: CommandNeeds, options: CommandOptions, extra: Iterable[bytes]) -> list[str]:
+        if options.live:  # a copy shows its changes only at the end
+            raise NotPortableError("has live files")
         patterns = [*(included_pattern(self.folder, path) for path in options.include), *needs.patterns]
         if needs.outside:
             is_inside = Path(needs.outside).is_relative_to(self.folder)

@@ -50,9 +50,14 @@ class RunningProgram:
     logs: bool
     shell: str = ""
     packer: ContentPacker = field(init=False)
+    _attached: AttachedStreams | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
         self.packer = ContentPacker(self.host.store)
+
+    def count_signals(self) -> int:
+        """Return how many signals its caller has sent so far."""
+        return self._attached.signal_count if self._attached else 0
 
     def run(
         self,
@@ -78,6 +83,7 @@ class RunningProgram:
                 in_copy = launcher is None and not host.is_home
                 attached = AttachedStreams(request.attachment, private, streams, pipe=pipe, in_copy=in_copy)
                 stack.callback(attached.close)
+                self._attached = attached
             stack.enter_context(announce_output(private, roots))
             stack.callback(os.umask, os.umask(request.umask & 0o077))
             started, began = time.time(), time.monotonic()

@@ -90,6 +90,7 @@ class Settlement:
 
     def __init__(self, folder: CallerFolder, job: str, title: str = "", *, allows_repeats: bool = True) -> None:
         self.destination = Destination(folder.folder, folder.store, job, title)
+        folder.job, folder.title = job, title
         self.policy = RepeatPolicy(folder.may_send, allows_repeats=allows_repeats)
         self.has_runs_in_place = self.trusts_view_failures = False
         self._log = AttemptLog(job)

@@ -134,6 +134,7 @@ class Template:
             raise ValueError(f"Perl expressions are supported only on the command line: {found[0]}")
         further = syntax.pattern if syntax else "(?!)"
         self._repeats_words = repeats_words
+        self._names, self._marker, self._syntax = names, marker, syntax
         positions = {name: place for place, name in enumerate(names, 1) if name}
         positions |= _other_spellings(text, positions)
         written_names = _NAME.findall(re.sub(further, " ", text))
@@ -161,6 +162,10 @@ class Template:
         self.uses_slot = any(field.uses_slot for field in fields)
         self.uses_number = any(field.uses_number for field in fields)
         self.is_volatile = self.uses_slot or any(field.is_volatile for field in fields)
+
+    def with_text(self, text: str) -> Template:
+        """Return a template for another text, with the same replacement strings. Raises ValueError."""
+        return Template(text, self._names, self._marker, syntax=self._syntax)
 
     def text(self, inputs: Inputs) -> str:
         """Insert the values as they are."""

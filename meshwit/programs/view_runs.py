@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -33,6 +34,8 @@ from meshwit.workspace.entries import Content, ContentPacker
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
+from meshwit.workspace.file_view.live.commits import LiveCommits
+from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
@@ -60,6 +63,7 @@ class _Job:
     caller: CallerProfile
     shape: ViewShape
     runs: int = 0
+    live_commits: LiveCommits | None = None
 
     @property
     def is_traced(self) -> bool:
@@ -92,7 +96,7 @@ class _KeptView:
                 job = self._open_job(program, home, link)
                 view = self._mount(job, link, host.scratch, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
-                    self._source.link, self._source.may_give_back = link, not request.is_final
+                    self._source.link, self._source.may_give_back = link, not (request.is_final or request.live)
                 view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
                 return self._run(_adapt(program, job), view, job, link)
@@ -103,7 +107,8 @@ class _KeptView:
                 self._used_at = time.monotonic()
 
     def _open_job(self, program: RunningProgram, home: Path | None, link: PeerLink | None) -> _Job:
-        key = program.request.job, program.request.local_paths, program.request.traces_inputs, home
+        request = program.request
+        key = request.job, request.local_paths, request.traces_inputs, bool(request.live), home
         if self._job is None or self._job.key != key:
             if home is not None:
                 folder, shell = os.path.realpath(os.fsencode(home)), find_shell(program.variables.get("PATH"))
@@ -120,6 +125,8 @@ class _KeptView:
                 shape = shape._replace(traces_inputs=True)
             else:
                 shape = shape._replace(libraries=find_libraries(caller.folder, caller.roots), buffers_writes=True)
+            if request.live:
+                shape = shape._replace(has_live_paths=True, buffers_writes=False)
             self._job = _Job(key, caller, shape)
             if isinstance(self._source, RemoteFiles):
                 self._source.begin_job()
@@ -164,6 +171,8 @@ class _KeptView:
             view.on_fault = end
 
         reply = RunReply(device=program.host.name, proof=program.proof)
+        if view.live:
+            view.live.route = _route_live_files(program, job, link)
         with view.keep_leftovers(program.request.job):
             try:
                 reply = program.run(view.private, Path(os.fsdecode(job.caller.folder)), end_at_fault, view.launcher)
@@ -173,6 +182,8 @@ class _KeptView:
             except OSError as reason:
                 view.fail(ViewFault(ViewFaultKind.SERVING, f"could not run in its view: {reason.strerror or reason}"))
             view.on_fault = lambda: None
+            if view.live:
+                view.live.finish(has_succeeded=not reply.failure, has_processes=False)
             stalled_s = self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0  # `finish` resets it
             inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
@@ -277,6 +288,15 @@ def _choose_packer(program: RunningProgram, caller: CallerProfile) -> ContentPac
     if program.request.takes_transient and can_arrive and isinstance(store := program.host.store, BlobStore):
         return TransientPacker(store)
     return program.packer
+
+
+def _route_live_files(program: RunningProgram, job: _Job, link: PeerLink | None) -> LiveRoute:
+    live, store = program.request.live, program.host.store
+    assert live is not None
+    if link is not None and job.caller.device != _HOME:
+        return LiveRoute(live, store, partial(link.send_live, live, os.getpid()), program.count_signals)
+    job.live_commits = job.live_commits or LiveCommits(job.caller.folder, store, live.job, live.title)
+    return LiveRoute(live, store, job.live_commits.commit, program.count_signals)
 
 
 def _adapt(program: RunningProgram, job: _Job) -> RunningProgram:

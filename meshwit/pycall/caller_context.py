@@ -68,6 +68,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
         source_packages: those that were installed from a folder or repository, by top-level module.
         imports: of its main file; empty if none has effects.
         local_paths: these are each device's own.
+        live_paths: see `LivePaths.patterns`.
         view: None if its tasks use copies everywhere.
         umask: its file mode mask; None for the peer's.
         traces_inputs: each result says what its call has read; see `pycall.call_inputs`.
@@ -103,6 +104,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     traces_inputs: bool = False
     continues: str = ""
     """The id of the ended job whose place it takes in the list, if any."""
+    live_paths: tuple[bytes, ...] = ()
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
@@ -128,6 +130,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
             python=self.python if same_person else None,
             view=self.view if same_person else None,
             local_paths=self.local_paths if same_person else (),
+            live_paths=self.live_paths if same_person else (),
             source_packages={
                 name: pins for name, pins in self.source_packages.items() if same_person or name in self.packages
             },

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.workspace.entries import ABSENT_ENTRY, EntryKind, PathEntry
+from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.paths import is_code
 
 MAY_ENTER, MAY_WRITE, MAY_READ, IS_OWN, HAS_ATTRIBUTES, HAS_CAPABILITIES = 1, 2, 4, 8, 16, 32
@@ -126,6 +127,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         revised: it went on with a later state of these paths than it first found.
         possible_locks: paths by which it may have kept other programs away from its files.
         omitted: changes that the view took for tool state and could not send, each with the fault if it is data.
+        live: these were sent while it ran, and are not validated.
     """
 
     folder: bytes = b""
@@ -137,6 +139,11 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
     revised: set[bytes] = set()
     possible_locks: set[bytes] = set()
     omitted: dict[bytes, ViewFault] = {}
+    live: LivePaths | None = None
+
+    def is_live(self, path: bytes) -> bool:
+        """Return whether an absolute path is among the live ones."""
+        return self.live is not None and self.live.covers(path)
 
     def shorten(self, path: bytes) -> bytes:
         """An absolute path in the form that changes have."""
@@ -158,7 +165,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
             for path, seen in self.paths.items()
             if not is_code(path) and (seen.dependence is Dependence.CONTENT or self.shorten(path) in changed)
         ]
-        return [*files, *(self.opened_folders - self.listings.keys())]
+        return [path for path in (*files, *(self.opened_folders - self.listings.keys())) if not self.is_live(path)]
 
     def was_read(self, path: bytes) -> bool:
         """Whether the attempt read the earlier content at the path of a change."""
@@ -226,7 +233,15 @@ def find_outdated(
             continue
         for name in _find_relevant(observed, path, set(now.names(path)), known):
             outdated.append(OutdatedPath(observed.shorten(path), observed.shorten(path.rstrip(b"/") + b"/" + name)))
-    return outdated
+    return [found for found in outdated if not _is_from_live_files(observed, observed.lengthen(found.cause), now)]
+
+
+def _is_from_live_files(observed: TaskObservations, path: bytes, now: CurrentFiles) -> bool:
+    if observed.live is None:
+        return False
+    seen = observed.paths.get(path)
+    status = now.status(path) or (seen.status if seen else None)
+    return observed.live.may_change(path, is_folder=status is not None and stat.S_ISDIR(status.mode))
 
 
 def _is_harmless(seen: Observation, now: FileStatus | None, change: PathEntry | None, *, is_known: bool) -> bool:

@@ -12,7 +12,7 @@ import msgspec
 from meshwit.bench.cores import usable_cores
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.interrupts import Interrupts
-from meshwit.cli.program_commands import CacheBy, unify_exit_codes
+from meshwit.cli.program_commands import CacheBy, LiveOption, unify_exit_codes
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.each import detaching
@@ -32,6 +32,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_t
 from meshwit.programs.halting import Halting
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.workspace.file_view.availability import resolve_local_paths
+from meshwit.workspace.live_paths import check_live_paths
 
 app = CommandLine()
 
@@ -73,7 +74,7 @@ class EachCommand(DescribedCommand):
         "Splitting stdin or a file": "--pipe --pipepart --block --recstart --recend",
         "Building the command": "-N -n -L -X -m -I --plus --quote",
         "Output": "--keep-order --tag --tagstring --linebuffer --ungroup -v --verbose --results --collect --out --json",
-        "Files and environment": "--with --local --env --in-place --cache --cache-by --plan",
+        "Files and environment": "--with --local --live --env --in-place --cache --cache-by --plan",
         "Failures": "--halt --joblog --resume --resume-failed --no-repeat --duplicates",
     },
 )
@@ -162,6 +163,7 @@ def each(
     local: Annotated[
         list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
     ] = None,
+    live: LiveOption = None,
     in_place: Annotated[bool, Option("--in-place", help="Run in the folder itself, on this device only.")] = False,
     cache: Annotated[bool, Option("--cache", help="Restore a run's result if nothing it read has changed.")] = False,
     cache_by: CacheBy = None,
@@ -215,6 +217,7 @@ def each(
             local_paths=resolve_local_paths(local or ()),
             cache=cache or bool(cache_by),
             cache_by=cache_by or "",
+            live=check_live_paths(live or ()),
         )
         needs = parse_needs(queue) or StreamNeeds()
         sources = InputOptions(

@@ -6,6 +6,7 @@ from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.program_commands import (
     AttachedOptions,
     CacheBy,
+    LiveOption,
     ProgramCommand,
     parse_attached_options,
     unify_exit_codes,
@@ -13,6 +14,7 @@ from meshwit.cli.program_commands import (
 from meshwit.client.launching.invocation import current_invocation
 from meshwit.client.launching.single_command import run_command
 from meshwit.model.job_options import NO_OPTIONS
+from meshwit.workspace.live_paths import check_live_paths
 
 app = CommandLine()
 
@@ -30,6 +32,7 @@ def execute(
     local: Annotated[
         list[str] | None, Option(metavar="PATH", help="Use each device's own file or folder at this path.")
     ] = None,
+    live: LiveOption = None,
     no_repeat: Annotated[
         bool, Option("--no-repeat", help="Fail instead of repeating the command: for those with side effects.")
     ] = False,
@@ -53,6 +56,10 @@ def execute(
     with unify_exit_codes():
         options, placement = parse_attached_options(queue, local or ())
         options = options._replace(
-            include=include or (), allows_repeats=not no_repeat, cache=cache or bool(cache_by), cache_by=cache_by or ""
+            include=include or (),
+            allows_repeats=not no_repeat,
+            cache=cache or bool(cache_by),
+            cache_by=cache_by or "",
+            live=check_live_paths(live or ()),
         )
         run_command(command, current_invocation(), options, placement, is_live=not group, is_verbose=verbose)

@@ -69,6 +69,8 @@ def open_job_streams(
 ) -> RunStreams:
     """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError."""
     FolderListing(Path.cwd())
+    if options.live and placement.duplicates:
+        raise ValueError("--live cannot be combined with --duplicates, since both attempts would write the same files")
     for path in options.include:
         if not (os.path.lexists(path) or any(glob.iglob(path, recursive=True))):
             raise ValueError(f"there is no file or folder {path} to send")
@@ -77,4 +79,5 @@ def open_job_streams(
         peer = (_control_client.first_peer() if first_running() else None) or ensure_peer(warn)
     program = CommandNeeds(command, Path.cwd(), os.environ).program
     name = one_line(display_path(os.fsencode(f"{kind} {command}")), 60)
-    return RunStreams(peer, name, placement._replace(program=program, local_paths=options.local_paths), warn)
+    placement = placement._replace(program=program, local_paths=options.local_paths, has_live_paths=bool(options.live))
+    return RunStreams(peer, name, placement, warn)

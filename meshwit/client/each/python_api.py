@@ -29,6 +29,7 @@ from meshwit.programs.run_preparation import CommandOptions
 from meshwit.programs.studies import check_columns, compile_patterns, output_text
 from meshwit.programs.templates import Template
 from meshwit.workspace.file_view.availability import resolve_local_paths
+from meshwit.workspace.live_paths import check_live_paths
 
 
 def each(
@@ -39,6 +40,7 @@ def each(
     collect: Mapping[str, str] | None = None,
     include: Iterable[str | Path] = (),
     local: Iterable[str | Path] = (),
+    live: Iterable[str | Path] = (),
     link: bool = False,
     jobs: int = 0,
     retries: int = 0,
@@ -112,6 +114,7 @@ def each(
         local_paths=resolve_local_paths(local),
         cache=cache or bool(cache_by),
         cache_by=check_mode(cache_by),
+        live=check_live_paths(live),
     )
     runs = itertools.starmap(RunInput, enumerate(map(make_portable, records), 1))
     plan = EachPlan(Template(text, names), runs, total, options, jobs, retries + 1)

@@ -51,6 +51,7 @@ from meshwit.workspace.file_view.availability import (
     OBSTACLE,
     CallerView,
     explain_copying,
+    require_live_paths,
     require_local_paths,
     require_view,
 )
@@ -96,6 +97,7 @@ class Placement(NamedTuple):
         local_paths: a device must have these.
         is_attached: runs have a `RunAttachment`, and use only their owner's devices.
         uses_free_cores: a run may use those of its device, although it takes only one slot.
+        has_live_paths: a device must be able to send files while a run works.
     """
 
     requires: str = ""
@@ -106,6 +108,7 @@ class Placement(NamedTuple):
     local_paths: tuple[bytes, ...] = ()
     is_attached: bool = False
     uses_free_cores: bool = False
+    has_live_paths: bool = False
 
 
 class RunStreams:
@@ -166,6 +169,7 @@ class RunStreams:
         self.has_home = peer is None or self._may_run_here(offered)
         self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
         self.folder.view = None if is_in_task() else choose_terms(placement.requires, members, placement.program)
+        self._for_live = require_live_paths(self.folder.view, offered) if peer and placement.has_live_paths else ""
         self.home_obstacle = str(offered.get(OBSTACLE, ""))
         self._has_clusters = peer is not None and bool(cluster_nodes.cluster_nodes(peer.folder))
         self._survey(members)
@@ -356,6 +360,7 @@ class RunStreams:
             installed,
             attached,
             require_local_paths(local_paths),
+            self._for_live if placement.has_live_paths else "",
             "mine" if self._is_private else "",
         )
         asked = job_messages.OpenStream(

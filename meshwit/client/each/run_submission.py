@@ -69,6 +69,7 @@ def find_obstacle(peer: ControlClient | None, options: CommandOptions, queue: Jo
         return "the peer was started before meshwit was updated"
     needs = {
         "--in-place": options.in_place,
+        "--live": options.live,
         "--no-repeat": not options.allows_repeats,
         "--borrow": queue.borrow,
         "a requirement on `home`": re.search(r"\bhome\b", queue.requires),

@@ -142,6 +142,7 @@ class Runner:
         self.on_retry: Callable[[EndedRun], None] = lambda _: None
         self.on_submit: Callable[[int, Future[Any]], None] = lambda *_: None
         self._plan, self._streams, self._halting = plan, streams, halting
+        self._live = list(map(plan.template.with_text, plan.options.live))
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
         job = streams.job or self._folder.token
         self._settlement = Settlement(self._folder, job, streams.title, allows_repeats=plan.options.allows_repeats)
@@ -245,12 +246,14 @@ class Runner:
         plan, run = self._plan, one.run
         future: Future[Any]
         try:
-            one = one._replace(command=plan.template.command(Inputs(run.values, run.number, one.slot), os.path.lexists))
+            inputs = Inputs(run.values, run.number, one.slot)
+            one = one._replace(command=plan.template.command(inputs, os.path.lexists))
+            options = plan.options._replace(live=[path.text(inputs) for path in self._live])
             if len(os.fsencode(one.command)) > COMMAND_BYTES_MAX:
                 raise ValueError(f"the command is longer than {COMMAND_BYTES_MAX:,} bytes")
             may_be_copied = self._streams.may_be_copied and one.course.place is RunPlace.ANYWHERE
             prepared = self._folder.prepare(
-                one.command, run.values, plan.options, run.stdin, course=one.course, may_be_copied=may_be_copied
+                one.command, run.values, options, run.stdin, course=one.course, may_be_copied=may_be_copied
             )
             prepared = self._settlement.look_up(prepared, self._streams.variables, self._streams)
             if prepared.restored:

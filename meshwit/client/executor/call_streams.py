@@ -63,7 +63,7 @@ from meshwit.pycall.shared_arrays import SharedArrays
 from meshwit.pycall.worker.file_guard import USES
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 from meshwit.requirements.allowed_functions import requirement_for
-from meshwit.workspace.file_view.availability import require_local_paths
+from meshwit.workspace.file_view.availability import require_live_paths, require_local_paths
 
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run "
@@ -181,6 +181,8 @@ class CallStreams:
         """The needs of a script that the calls start, which replace those of this caller."""
         self.local_paths: tuple[bytes, ...] = ()
         """These are each device's own."""
+        self.live_paths: tuple[bytes, ...] = ()
+        """See `LivePaths.patterns`."""
         self.queue: JobOptions | None = None
         """Gives the calls a title and a place in the queue."""
         self.sent_python: CallerPython | None = None
@@ -493,7 +495,12 @@ class CallStreams:
                 **needs.resources.keywords(),
             )
         taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
-        parts = needs.requires, form.needs, taken.requirement, require_local_paths(self.local_paths)
+        for_live = ""
+        if calling and self.live_paths and not form.is_internal:
+            calling = msgspec.structs.replace(calling, live_paths=self.live_paths)
+            offered = next(member.capabilities for member in self._peer.peers() if member.me)
+            for_live = require_live_paths(calling.view.terms if calling.view else None, offered)
+        parts = needs.requires, form.needs, taken.requirement, require_local_paths(self.local_paths), for_live
         requires = " and ".join(f"({part})" for part in parts if part)
         asked = OpenStream(
             activity=form.activity,

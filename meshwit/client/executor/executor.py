@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Executor as FuturesExecutor
 from concurrent.futures import Future
 from functools import partial
+from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Literal, overload
 
@@ -39,6 +40,7 @@ from meshwit.pycall.routing import import_name as import_name
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 from meshwit.requirements.resources import NamedResources, parse_resources
 from meshwit.workspace.file_view.availability import resolve_local_paths
+from meshwit.workspace.live_paths import check_live_paths, resolve_live_paths
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -72,6 +74,7 @@ class Executor(FuturesExecutor):
         mp_context, thread_name_prefix: accepted for compatibility and ignored.
         here: use an in-process peer even if one runs on this device.
         local: files and folders that are each device's own. Only your devices that have them run calls.
+        live: the paths of logs and checkpoints. They arrive while a call runs, and a retry finds them.
         requires, retries, cores, memory, gpus, gpu_memory, resources: see `options`.
 
     Raises:
@@ -98,6 +101,7 @@ class Executor(FuturesExecutor):
         gpu_memory: int | str = 0,
         resources: NamedResources = (),
         local: Iterable[str | os.PathLike[str]] = (),
+        live: Iterable[str | os.PathLike[str]] = (),
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
@@ -110,6 +114,7 @@ class Executor(FuturesExecutor):
             here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
         )
         self._streams.local_paths = resolve_local_paths(local)
+        self._streams.live_paths = resolve_live_paths(check_live_paths(live), Path())
         self._needs = _normalize_needs(
             StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
         )

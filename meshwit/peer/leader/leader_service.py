@@ -319,6 +319,8 @@ class LeaderService:
             view=calling.view if calling else None,
             estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
         )
+        if calling and calling.live_paths:
+            leader.forbid_duplicates()
         running = RunningJob(
             new_id(),
             leader,

@@ -505,12 +505,13 @@ class WorkerService:
             caller=calling.view,
             variables=variables,
             local_paths=calling.local_paths,
+            live_paths=calling.live_paths,
             access=access,
             is_training=calling.python is not None and calling.python.declared.is_subprocess,
             blobs=codec_setup["blobs"],
             scratch=codec_setup["scratch"],
         )
-        shape = viewed.access, viewed.local_paths, viewed.is_training
+        shape = viewed.access, viewed.local_paths, viewed.live_paths, viewed.is_training
         self._count_exactly(step.number)
         if UNGUARDED in self.capabilities and not viewed.is_training:
             self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)

@@ -40,6 +40,7 @@ class Programs(Controller):
         local: StringCollection | None = None,
         cache: Bool = False,
         cacheBy: String = "",
+        live: StringCollection | None = None,
     ) -> Map:
         """Runs a shell command in the job's folder, as `meshwit each` does, and applies its changes.
 
@@ -47,12 +48,12 @@ class Programs(Controller):
         for the shell. `collect: Map(drag: "Cd = (.+)")` reads values from the output, `include` sends further files,
         `input` is the standard input, `timeout` is in seconds, and `local` names paths that are each device's own.
         `cache: true` restores an earlier result if nothing that it read has changed. `cacheBy: "content"` does so
-        even if files have new times.
+        even if files have new times. `live` names logs and checkpoints, which arrive while the command runs.
 
         Returns the entries of a Map of values, the collected values, `exit_code`, `seconds`, `device`, `stdout` and
         `stderr`. A failed run gives a warning, not an error.
         """
-        call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local, cache, cacheBy)
+        call = script_runs.ScriptRun(command, values, collect, include, input, timeout, local, cache, cacheBy, live)
         return script_runs.run_call(call, context, _host(context))
 
     @activity(local=True, effect=True, computes=True, runs_program=True, requires=RUNS_CODE)

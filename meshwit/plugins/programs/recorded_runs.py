@@ -203,11 +203,12 @@ class RecordedRuns(StepRuns):
             command = unpack(prepared.packed, RunRequest).command
             outcome = msgspec.msgpack.encode(RunOutcome(kept, command, self._slot_of(run.item), warnings))
             outputs = [content for content in (stdout, stderr) if isinstance(content, StoredContent)]
+            was_in_place = reply.why_in_place or (prepared.in_place and reply.observations is None)
             change_set = ChangeSet(
                 changes=changes,
                 updated=[path for path in changes if self._was_read(path, changes[path].kind, reply)],
                 run=replace(run, outcome=outcome, outputs=outputs),
-                is_incomplete=bool(reply.why_in_place or (prepared.in_place and reply.observations is None)),
+                is_incomplete=bool(was_in_place or (reply.observations and reply.observations.live)),
             )
             log.append(LoggedSet(change_set), changes.keys() - of_others)
 

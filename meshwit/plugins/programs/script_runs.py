@@ -28,6 +28,7 @@ from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.entries import EntryKind, content_size, read_end
 from meshwit.workspace.file_view.availability import ViewTerms, is_wanted
 from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.live_paths import check_live_paths
 from meshwit.workspace.paths import display_path
 
 SHOWN_BYTES: Final = 1000
@@ -45,6 +46,7 @@ class ScriptRun(NamedTuple):
     local: Sequence[str] | None = None
     cache: bool = False
     cache_by: str = ""
+    live: Sequence[str] | None = None
 
     @property
     def named(self) -> dict[str, Any]:
@@ -64,11 +66,13 @@ class ScriptRun(NamedTuple):
             raise ValueError(f"a local path is absolute, unlike {relative}")
         local = tuple(os.fsencode(os.path.normpath(os.path.expanduser(path))) for path in self.local or ())
         command, values = self.command, []
+        live = check_live_paths(self.live or ())
         if self.values is not None:
             given = self.named.values() or (self.values if isinstance(self.values, list | tuple) else [self.values])
             values = ["" if each is None else text_of(each) for each in given]
             command += "" if Template(command, list(self.named)).has_fields else " {}"
             command = Template(command, list(self.named)).command(Inputs(values))
+            live = tuple(Template(path, list(self.named)).text(Inputs(values)) for path in live)
         options = CommandOptions(
             self.include or (),
             timeout_s=self.timeout or None,
@@ -76,6 +80,7 @@ class ScriptRun(NamedTuple):
             cache=self.cache or bool(self.cache_by),
             cache_by=check_mode(self.cache_by),
             pipes_stdin=False,
+            live=live,
         )
         return command, values, options
 
@@ -147,6 +152,7 @@ def report_run(call: ScriptRun, prepared: PreparedRun, settled: SettledRun, cont
         context.warn(warning.code, warning.message, "Program.Run")
     if why := reply.observations is None and (prepared.why_in_place or reply.why_in_place):
         context.warn("ran-in-place", f"it ran in place on the job's device: it {why}", "Program.Run")
+    if why or call.live:
         context.record(FileAccess.UNKNOWN, ".")
     for path, change in reply.changes.items():
         if change.kind is not EntryKind.FOLDER:

@@ -191,6 +191,8 @@ def _find_obstacle(request: RunRequest, reply: RunReply) -> str:
         return "failed" if reply.failure else "left processes running"
     if request.attachment and request.attachment.streams_input and reply.stdin_used:
         return "read input that was not known at its start"
+    if request.live:
+        return "has live files, which are no part of its result"
     if request.local_paths:
         return "has local paths, whose use is not seen"
     if reply.inputs is None or reply.observations is None or reply.observations.fault:

@@ -18,6 +18,9 @@ WAIT_S: Final = 2.0
 _ARGUMENT_BYTES: Final = 1 << 17
 _FLAGS_AT: Final = {"x86_64": {2: 1, 257: 2}, "aarch64": {56: 2}, "riscv64": {56: 2}}
 """The position of the flags, by the numbers of `open` and `openat`."""
+_FLAGS_FIELD, _EXIT_CODE_FIELD = 6, 49
+"""Positions after the name of the program; see proc_pid_stat(5)."""
+_PF_SIGNALED: Final = 0x400
 _reader: Final = ThreadPoolExecutor(1, "meshwit-inspection")
 
 
@@ -58,6 +61,18 @@ def read_umask(thread: int) -> int:
     if not (fields := _read(thread, "status").partition(b"\nUmask:")[2].split()):
         raise OSError(errno.ESRCH, "the thread has ended")
     return int(fields[0], 8)
+
+
+def is_failing(thread: int) -> bool:
+    """Return whether it is ending because of a signal or with an exit code other than 0, or may be. Raises nothing."""
+    try:
+        # An ending thread gives up its memory before its files. Reading `stat` would block while one starts a program.
+        if not _read(thread, "statm").startswith(b"0 "):
+            return False
+        fields = _read(thread, "stat", 4096).rpartition(b")")[2].split()
+        return bool(int(fields[_FLAGS_FIELD]) & _PF_SIGNALED or int(fields[_EXIT_CODE_FIELD]))
+    except (OSError, IndexError):
+        return True
 
 
 def _read_call(thread: int) -> list[int]:

@@ -82,7 +82,8 @@ def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
 def _may_have_locked(attempt: Attempt, kinds: PathKinds) -> bool:
     """A lock file stays empty. One that gets content is an output."""
     assert attempt.observations is not None
-    paths = map(attempt.observations.shorten, attempt.observations.possible_locks)
+    observed = attempt.observations
+    paths = (observed.shorten(path) for path in observed.possible_locks if not observed.is_live(path))
     return any(
         kinds.is_data(path) and not (path in attempt.changes and attempt.changes[path].content) for path in paths
     )

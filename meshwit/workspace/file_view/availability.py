@@ -22,6 +22,8 @@ UNGUARDED: Final = "file_view.unguarded"
 UNGUARDED_NOTE: Final = "gives tasks its own localhost instead of yours; `meshwit doctor` says why"
 LOCAL_PATHS: Final = "paths.local"
 """The capability of a peer that runs a job with local paths only if its device has them."""
+LIVE_PATHS: Final = "paths.live"
+"""The capability of a peer whose views send live files, and that applies those of other peers."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
 RECALL_VARIABLE: Final = "MESHWIT_FILE_VIEW_RECALL"
@@ -77,7 +79,7 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 
 def view_capabilities() -> dict[str, object]:
     """Those of this device. The first call takes some hundredths of a second."""
-    portable: dict[str, object] = {LOCAL_PATHS: True, ATTACHED_PROGRAMS: True}
+    portable: dict[str, object] = {LOCAL_PATHS: True, LIVE_PATHS: True, ATTACHED_PROGRAMS: True}
     if SYSTEM.name != "linux":
         return portable
     obstacle, why_unguarded = _launching.probe_views() if is_wanted(os.environ) else (TURNED_OFF, "")
@@ -105,6 +107,16 @@ def require_local_paths(paths: Sequence[bytes]) -> str:
     """The requirement for a job with these local paths, if any. Devices check for themselves whether they have them."""
     is_here = all(map(os.path.exists, paths))
     return f"mine and {LOCAL_PATHS}{'' if is_here else ' and not home'}" if paths else ""
+
+
+def require_live_paths(terms: ViewTerms | None, leader: Mapping[str, object]) -> str:
+    """Return the requirement for tasks with live paths, given the capabilities of the caller's peer.
+
+    Only a view can send files while a task runs. On the caller's device, a task without one works in place.
+    """
+    if LIVE_PATHS not in leader:
+        raise ValueError("live paths need a newer peer than the one that is running: meshwit down; meshwit up")
+    return f"home or ({require_view(terms.arch)} and {LIVE_PATHS})" if terms else "home"
 
 
 def resolve_local_paths(paths: Iterable[str | os.PathLike[str]]) -> tuple[bytes, ...]:

@@ -8,6 +8,7 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -53,7 +54,7 @@ class CallCommits:
         with contextlib.ExitStack() as stack:
             obstacle = _take_locks(query, kinds, stack) if query.changes else ""
             stack.enter_context(self._lock)
-            observed = _observe_now(query) if query.is_live else query.observations
+            observed = observe_now(self._folder, query.changes) if query.is_live else query.observations
             attempt = Attempt.in_view(query.changes, observed)
             attempt = attempt._replace(
                 replaceable=query.changes,
@@ -104,8 +105,9 @@ def _take_locks(query: CommitChanges, kinds: PathKinds, stack: contextlib.ExitSt
     return ""
 
 
-def _observe_now(query: CommitChanges) -> TaskObservations:
-    observed, files = TaskObservations(query.observations.folder), CallerFiles()
-    for path in {observed.lengthen(part) for changed in query.changes for part in (*parents(changed), changed)}:
+def observe_now(folder: bytes, paths: Iterable[bytes]) -> TaskObservations:
+    """Return observations with which changes to these paths apply to whatever is there now."""
+    observed, files = TaskObservations(folder), CallerFiles()
+    for path in {observed.lengthen(part) for changed in paths for part in (*parents(changed), changed)}:
         observed.paths[path] = Observation(files.status(path))
     return observed

@@ -30,6 +30,7 @@ class ViewedPython(msgspec.Struct, frozen=True):
     blobs: str
     scratch: str
     pool_folder: str = ""
+    live_paths: tuple[bytes, ...] = ()
 
 
 class CallEnd(NamedTuple):

@@ -21,6 +21,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -37,9 +38,11 @@ from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
+from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
+from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.paths import display_path
 
@@ -62,9 +65,13 @@ class _CallServer:
         self.paths = _list_paths(python)._replace(generated=profile.account_files)
         shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
         shape = shape._replace(libraries=find_libraries(caller.folder, profile.roots))
+        shape = shape._replace(has_live_paths=bool(python.live_paths))
         source = RemoteFiles(python.device, self._link)
         publish = self._publish if python.is_training else None
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
+        if self.view.live:
+            live = LivePaths(python.live_paths)
+            self.view.live.route = LiveRoute(live, self._store, partial(self._link.send_live, live, worker))
         if not python.is_training:
             self.view.guard_local_services(self._link.ask)
             self.view.guard_shared_memory()
@@ -89,6 +96,8 @@ class _CallServer:
         return "finished", fault and (int(fault.kind), fault.detail)
 
     def _finish(self, end: CallEnd) -> ViewFault | None:
+        if self.view.live:
+            self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         self._flag[0] = 0
         outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
         changes, observed = outcome.changes, outcome.observations

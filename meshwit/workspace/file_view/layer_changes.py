@@ -28,12 +28,13 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Container[ViewNode] = ()) -> Entries:
-    """The changes, but for the files that are `unfinished`. Raises ViewFaultError and OSError."""
+    """The changes, but for the files that are `unfinished` or live. Raises ViewFaultError and OSError."""
     record = layer.record
-    changes = dict.fromkeys(layer.vacated, ABSENT_ENTRY)
+    changes = {path: ABSENT_ENTRY for path in layer.vacated if not record.observed.is_live(path)}
     by_names = classify_by_names()
     first_names: dict[ViewNode, bytes] = {}
     walked = sorted(layer.walk(), key=lambda found: found[0] != found[1].origin)
+    walked = [(path, node) for path, node in walked if not record.observed.is_live(path)]
     name_counts = Counter(node for _, node in walked)
     for path, node in walked:
         if node in unfinished or by_names.classify(path) is PathKind.DEVICE:
@@ -71,7 +72,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return None if node.origin == path else PathEntry(EntryKind.LINK, node.target)
     if not (node.is_folder or stat.S_ISREG(node.mode)):
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the special file {display_path(path)}")
-    entry = _describe_attributes(node, layer.record)
+    entry = describe_attributes(node, layer.record)
     if node.is_folder:
         return entry
     if node.status and node.status.names > 1 and (node.content or node.has_new_attributes):
@@ -85,7 +86,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
     is_in_place = node.origin in (path, b"") and path not in layer.vacated
     if content.appended_from is not None and not node.has_new_attributes and is_in_place:
         start, content.appended_from = content.appended_from, node.size
-        tail = _pack_tail(layer, packer, content, start, node.size)
+        tail = pack_range(layer, packer, content, start, node.size)
         return msgspec.structs.replace(entry, kind=EntryKind.APPENDED, content=tail)
     if node.status and node.origin == path and not node.status.rights & IS_OWN:
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {display_path(path)}, which belongs to someone else")
@@ -118,7 +119,8 @@ def _describe_link(node: ViewNode, path: bytes, original: bytes, *, is_callers: 
     return PathEntry(EntryKind.FILE, is_file=is_callers, same_as=original)
 
 
-def _describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
+def describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
+    """Return the entry of a file or folder with its mode and time, but without content."""
     kind, content = (EntryKind.FOLDER, b"") if node.is_folder else (EntryKind.FILE, None)
     is_kept = node.status is not None and node.status.modified_ns == node.modified_ns
     if not is_kept and record.is_recent(node.modified_ns):
@@ -126,7 +128,8 @@ def _describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
     return PathEntry(kind, content, node.mode & 0o777, modified_ns=node.modified_ns or 1)
 
 
-def _pack_tail(layer: WriteLayer, packer: ContentPacker, content: PrivateContent, start: int, stop: int) -> Content:
+def pack_range(layer: WriteLayer, packer: ContentPacker, content: PrivateContent, start: int, stop: int) -> Content:
+    """Return a copy of some bytes of a written file. Raises ViewFaultError and OSError."""
     if stop - start <= _CHUNK_BYTES:
         return packer.data(content.read(layer.source, start, stop - start))
     tail = content.file.with_suffix(".tail")

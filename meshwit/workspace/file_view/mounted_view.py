@@ -28,6 +28,8 @@ from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
 from meshwit.workspace.file_view.held_contents import HeldContents
 from meshwit.workspace.file_view.layer_changes import collect_changes
+from meshwit.workspace.file_view.live.filesystem import LiveFilesystem
+from meshwit.workspace.file_view.live.publisher import LivePublisher
 from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
 from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
@@ -57,6 +59,7 @@ class ViewShape(NamedTuple):
         exempt, libraries: see `LayerRules`.
         buffers_writes: see `FuseFilesystem`. All files must be closed when a task ends.
         traces_inputs: see `TracingFilesystem`.
+        has_live_paths: see `LiveFilesystem`. It rules out the two before.
     """
 
     device: str
@@ -67,6 +70,7 @@ class ViewShape(NamedTuple):
     traces_inputs: bool = False
     libraries: frozenset[bytes] = frozenset()
     buffers_writes: bool = False
+    has_live_paths: bool = False
 
 
 class TaskOutcome(NamedTuple):
@@ -110,6 +114,7 @@ class MountedView:
 
     Attributes:
         private: a folder for the files of tasks.
+        live: sends the live files of tasks, if the shape allows them.
         on_use: called when a task first needs validation.
         on_fault: called when an attempt no longer counts.
         intercepts_calls: `guard_local_services` has succeeded, which also lets traced programs use a debugger.
@@ -136,6 +141,7 @@ class MountedView:
         self._job: object = None
         self._refreshed_at = time.monotonic()
         self._is_live = self.intercepts_calls = False
+        self.live: LivePublisher | None = None
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
             stack.callback(launcher.close)
@@ -144,6 +150,7 @@ class MountedView:
             for name in ("mount", "contents"):
                 (self.private / name).mkdir()
             self._names = stack.enter_context(contextlib.closing(WrittenNames(self.private)))
+            stack.callback(lambda: self.live.close() if self.live else None)
             self._mount(folder)
             self._stack = stack.pop_all()
 
@@ -166,10 +173,13 @@ class MountedView:
         )
         reserved = (join_path(os.fsencode(own.resolve()), b"") for own in (undo_folder(), SYSTEM.cache_folder()))
         kind = TracingFilesystem if shape.traces_inputs else ViewFilesystem
+        kind = LiveFilesystem if shape.has_live_paths else kind
         self._files = kind(self._layer, self.private, tuple(reserved), self._note_completion)
         self._files.buffers_writes = shape.buffers_writes
         if isinstance(self._files, TracingFilesystem):
             self._files.begin_trace(NOT_TRACED)
+        if isinstance(self._files, LiveFilesystem):
+            self.live = self._files.publisher = LivePublisher(self._layer, self._files, self._lock)
         device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
         self._connection = FuseConnection(
             device,
@@ -177,7 +187,7 @@ class MountedView:
             (shape.user, shape.group),
             self._lock,
             self._note_error,
-            reports_closes=self._publish is not None,
+            reports_closes=self._publish is not None or shape.has_live_paths,
         )
         self._server = threading.Thread(target=self._serve, args=(device,), name="meshwit-view", daemon=True)
         self._server.start()
@@ -342,8 +352,8 @@ class MountedView:
             changes=changes,
             observations=record.observed,
             read_blocks=blocks,
-            patched=list(record.patched),
-            transient=record.transient,
+            patched=[path for path in record.patched if not record.observed.is_live(path)],
+            transient=[path for path in record.transient if not record.observed.is_live(path)],
             lookups_before_mkdir=record.lookups_before_mkdir,
             has_open_data=record.has_open_data,
         )
@@ -371,10 +381,14 @@ class MountedView:
         while True:
             with self._lock:
                 written = [node for node, is_written in self._files.list_open() if is_written and node.links]
+                written = [node for node in written if not self._has_live_path(node)]
                 awaited = [node for node in written if name_database(node.origin) not in self._left_open]
             if not awaited or time.monotonic() > until:
                 return written
             time.sleep(0.001)
+
+    def _has_live_path(self, node: ViewNode) -> bool:
+        return self.live is not None and self.live.covers(self._layer.locate(node))
 
     def _depend_on_open_files(self) -> None:
         """Reading a file that is open makes no request. Loaded programs and libraries stay as they are."""
@@ -407,9 +421,9 @@ class MountedView:
 
     def _note_name(self, node: ViewNode, path: bytes) -> None:
         if node.content is not None:
-            self._names.add(
-                node.content.file, self._layer.record.observed.shorten(path), node.mode, node.content.inherited
-            )
+            # A file with missing bytes is never recovered. The caller has what is whole of a live one.
+            missing = node.content.inherited or int(self._has_live_path(node))
+            self._names.add(node.content.file, self._layer.record.observed.shorten(path), node.mode, missing)
 
     def _note_completion(self, closed: ViewNode | None) -> None:
         if self._is_live and self._publish is not None:

@@ -128,7 +128,8 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         has_raised: then it counts only if the caller's device cannot repeat it.
         locked: the files that it has locked through Python.
         patched: see `TaskOutcome`. Native code may have locked those.
-        is_live: the changes are those of a running training, which is not validated.
+        is_live: the changes are those of a running task, and are not validated. They belong to a training, unless
+            the observations name live paths.
         possible_lock: a name that it has made and removed again, if any.
         seconds: how long ago the call began; 0 if it may have read older versions than it would have found then.
     """

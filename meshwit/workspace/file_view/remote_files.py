@@ -23,12 +23,14 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.file_view.block_cache import BlockCache, name_version
 from meshwit.workspace.file_view.exports import ENTRIES_MAX
 from meshwit.workspace.file_view.queries import (
     BLOCK_BYTES,
     PRIVATE_LINK,
+    CommitChanges,
     ExaminePaths,
     FileBlocks,
     FolderNames,
@@ -40,7 +42,8 @@ from meshwit.workspace.file_view.queries import (
     count_blocks,
     join_path,
 )
-from meshwit.workspace.observations import FileStatus, ViewFaultKind
+from meshwit.workspace.live_paths import LivePaths
+from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import display_path
 
 FIRST_ENTRIES_MAX: Final = 500
@@ -103,6 +106,10 @@ class PeerLink:
         if answer.error:
             raise OSError(answer.error, os.strerror(answer.error))
         return answer
+
+    def send_live(self, paths: LivePaths, process: int, changes: Entries) -> None:
+        """Have the caller's device apply live files of the task that a worker process is running."""
+        self.ask(CommitChanges(changes, TaskObservations(live=paths), process, is_live=True))
 
     def _connect(self) -> tuple[socket.socket, BinaryIO]:
         if self._ends is None:

@@ -38,6 +38,7 @@ from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
 from meshwit.workspace.file_view.call_commits import CallCommits
 from meshwit.workspace.file_view.exports import ExportedFiles
+from meshwit.workspace.file_view.live.commits import LiveCommits
 from meshwit.workspace.file_view.prefetch import PrefetchAdvisor
 from meshwit.workspace.file_view.queries import (
     CallerProfile,
@@ -93,6 +94,7 @@ class _ServedJob:
         self._files = StandInFiles(self.stand_in) if self.stand_in else ExportedFiles(self.folder, variables, private)
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
         self.commits: CallCommits | None = None
+        self.live_commits: LiveCommits | None = None
         self.may_recall = variables.get(RECALL_VARIABLE) != "off" and self.stand_in is None
 
     @cached_property
@@ -140,6 +142,8 @@ class ServedViews:
         if job is None or (served := await self._open(job)) is None:
             return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, "was refused the caller's files"))
         try:
+            if isinstance(query, CommitChanges) and query.is_live and query.observations.live:
+                return await self._commit_live(peer, request.item, job, served, query)
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request.item, job, served, query)
             if isinstance(query, CheckPort) and served.stand_in is None:
@@ -183,6 +187,22 @@ class ServedViews:
             served = await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own, python)
             self._jobs.setdefault(job, served)
         return self._jobs[job]
+
+    async def _commit_live(
+        self, peer: PeerId, item: int | None, job: RunningJob, served: _ServedJob, query: CommitChanges
+    ) -> ViewAnswer:
+        live, stream = query.observations.live, job.leader
+        if live is None or served.stand_in is not None:
+            raise ValueError("live files need the caller's device")
+        if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
+            raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its live files: {failure}")
+        # A device that was taken for lost must not replace the checkpoints of the next attempt.
+        if item is None or (isinstance(stream, StreamLeader) and not stream.runs_only_at(peer, item)):
+            raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+        title = live.title or (job.calling.name if job.calling else "")
+        served.live_commits = served.live_commits or LiveCommits(served.folder, self._store, live.job or job.id, title)
+        await asyncio.to_thread(served.live_commits.commit, query.changes)
+        return ViewAnswer()
 
     async def _commit(
         self, peer: PeerId, item: int | None, job: RunningJob, served: _ServedJob, query: CommitChanges

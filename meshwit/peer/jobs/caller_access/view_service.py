@@ -184,7 +184,7 @@ class ViewService:
         numbers, item, is_commit = step.numbers, None, isinstance(query, CommitChanges)
         if isinstance(query, CommitChanges):
             item, number = self._worker.pools.item_of(query.process), self._worker.pools.step_of(query.process)
-            numbers = [known for known in numbers if known == number]
+            numbers = [known for known in numbers if known == number or not step.tenant]
         hosted = next(filter(None, map(self._worker.host.hosted, reversed(numbers))), None)
         if hosted is None or hosted.leader != step.leader:
             return _fail("outlived its job")

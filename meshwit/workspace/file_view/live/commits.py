@@ -1,0 +1,48 @@
+"""Applies the live files of running tasks on the caller's device, through the journal and without validation."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+from meshwit.blob import BlobSource
+from meshwit.workspace.commits.destination import Destination
+from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, lock_path
+from meshwit.workspace.commits.record_merging import RecordMerger
+from meshwit.workspace.commits.validation import Attempt, Discard
+from meshwit.workspace.entries import Entries
+from meshwit.workspace.file_view.call_commits import observe_now
+from meshwit.workspace.file_view.queries import ViewFaultError
+from meshwit.workspace.observations import TaskObservations, ViewFaultKind
+
+
+class LiveCommits:
+    """Applies those of one job, whose `folder` is free of symbolic links. Thread-safe, and blocking."""
+
+    def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
+        self._folder = folder
+        path = Path(os.fsdecode(folder))
+        self._lock = lock_path(path, "live")
+        self._destination = Destination(path, store, job, title)
+        self._destination.syncs_at_once = True
+        self._merger = RecordMerger(journal_path(path, job))
+
+    def commit(self, changes: Entries) -> None:
+        """Apply changes to absolute paths in their order. Raises ViewFaultError and OSError.
+
+        Each is a transaction of its own, so that it can be merged with the next change to its path.
+        """
+        with hold_lock(self._lock):  # a task that came between a look and its change would cause a conflict
+            for absolute, change in changes.items():
+                path = TaskObservations(self._folder).shorten(absolute)
+                attempt = Attempt.in_view({path: change}, observe_now(self._folder, [path]))
+                attempt = attempt._replace(replaceable=[path], keeps_conflicts=True)
+                if isinstance(outcome := self._destination.apply(attempt, "live"), Discard):
+                    raise ViewFaultError(ViewFaultKind.SPECIAL, outcome.detail)
+                with contextlib.suppress(OSError):  # then the journal merely keeps one more version
+                    self._merger.merge(path)
