@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from meshwit import aio, control
     from meshwit.client.each.python_api import each
     from meshwit.client.executor.executor import Executor, map
-    from meshwit.client.executor.named_maps import MapJob, fetch
+    from meshwit.client.executor.map_results import MapItems
+    from meshwit.client.executor.named_maps import MapJob, fetch, fetch_items
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
@@ -41,6 +42,8 @@ _HOMES = {
     "map": "meshwit.client.executor.executor",
     "MapJob": "meshwit.client.executor.named_maps",
     "fetch": "meshwit.client.executor.named_maps",
+    "fetch_items": "meshwit.client.executor.named_maps",
+    "MapItems": "meshwit.client.executor.map_results",
     "Diagnostic": "meshwit.lang.diagnostics",
     "JobView": "meshwit.peer.control.views",
     "PeerView": "meshwit.peer.control.views",
@@ -71,6 +74,7 @@ __all__ = [
     "JobError",
     "JobState",
     "JobView",
+    "MapItems",
     "MapJob",
     "MeshJob",
     "Outcome",
@@ -88,6 +92,7 @@ __all__ = [
     "control",
     "each",
     "fetch",
+    "fetch_items",
     "jobs",
     "map",
     "peers",

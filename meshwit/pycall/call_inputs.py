@@ -1,98 +1,104 @@
 """What the calls of a named map have used besides their arguments, and whether that is still the same.
 
 A process can keep what it has read, as a cached loader does. So a result depends on all that its process has read
-before. Each result carries only the new observations, as the next link of its process's chain.
+before. Each result carries only the new observations, as the next link of its process's chain. The exception
+is a file that items name: it counts only for the calls that name or read it, and stays out of the chain.
 """
 
 from __future__ import annotations
 
-import enum
-import hashlib
-import os
-import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
-HASHED_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Larger files are compared by size and modification time, since a call may read only a part of them."""
-ABSENT: Final = ""
+from meshwit.workspace.path_stamps import CallInput, InputKind
+from meshwit.workspace.paths import parents
 
-
-class InputKind(enum.IntEnum):
-    """What was observed. `ARCHIVED` is a file of the module archive.
-
-    `UNKNOWN` is whatever another process has read, or the native code of the package that the observation names.
-    """
-
-    CONTENT = 0
-    STATUS = 1
-    LISTING = 2
-    ARCHIVED = 3
-    VARIABLE = 4
-    UNKNOWN = 5
-    APPENDED = 6
-    """A file that other calls extend too, so that only its loss is noticed."""
-
-
-class CallInput(NamedTuple):
-    """One observation. Paths in the caller's folder are relative.
-
-    A variable has no `stamp`, since it may be a secret. An empty name stands for all variables.
-    """
-
-    kind: InputKind
-    name: bytes
-    stamp: str = ABSENT
+_OF_PROCESS: Final = frozenset({InputKind.VARIABLE, InputKind.UNKNOWN, InputKind.CODE, InputKind.ARCHIVED})
 
 
 class CallTrace(msgspec.Struct, frozen=True, array_like=True):
-    """Sent with a result, which depends on the first `links` links of its process. `new` is the last one, or empty."""
+    """Sent with a result, which depends on the first `links` links of its process. `new` is the last one, or empty.
+
+    Attributes:
+        own: the observations that count for this result alone, such as those of the files that its call has written.
+        written: the names of those files.
+    """
 
     process: str = ""
     links: int = 0
     new: list[CallInput] = []
-    outputs: list[CallInput] = []
+    own: list[CallInput] = []
+    written: list[bytes] = []
 
 
 InputChains: TypeAlias = dict[str, dict[int, list[CallInput]]]
 """The links of each process, numbered from 1."""
 
 
-def hash_content(data: bytes) -> str:
-    """The stamp of a small file."""
-    return hashlib.blake2b(data, digest_size=16).hexdigest()
+class InputLedger:
+    """Decides which of the observations of one process count for which of its calls."""
 
+    def __init__(self, process: str) -> None:
+        self._process, self._links = process, 0
+        self._chained: set[CallInput] = set()
+        self._unsent: set[CallInput] = set()
+        self._shared: set[bytes] = set()
+        self._by_name: dict[bytes, set[CallInput]] = {}
+        self._own: set[CallInput] = set()
 
-def stamp_path(kind: InputKind, path: str) -> str:
-    """A string that changes with this aspect of a path."""
-    try:
-        if kind is InputKind.LISTING:
-            return hash_content(os.fsencode("/".join(sorted(set(os.listdir(path)) - {"__pycache__"}))))
-        if not stat.S_ISREG((status := os.stat(path)).st_mode):
-            return f"type {stat.S_IFMT(status.st_mode)}"
-        if kind is InputKind.APPENDED:
-            return "filled" if status.st_size else ABSENT
-        if kind is InputKind.STATUS or status.st_size > HASHED_BYTES_MAX:
-            return f"{status.st_size} {status.st_mtime_ns}"
-        with open(path, "rb") as file:
-            return hash_content(file.read())
-    except (OSError, ValueError):
-        return ABSENT
+    def share(self, names: Iterable[bytes]) -> None:
+        """Let files count for all calls even if items name them, because an import or initializer has read them."""
+        self._shared.update(names)
+
+    def add_call(self, named: Iterable[bytes], observed: Iterable[CallInput]) -> None:
+        """Note the paths that the item of a call names, and what the call has used, even if it has failed."""
+        self._own = set()
+        current = set(named)
+        for name in current:
+            earlier = self._by_name.setdefault(name, set())
+            # The process may have kept what it read for an earlier item. A folder that many items name can hold any
+            # number of files, so those join the chain instead of being repeated with each result.
+            below = {seen for seen in earlier if seen.name != name}
+            self._unsent |= below - self._chained
+            earlier -= below
+            self._own |= earlier
+        for seen in observed:
+            if owners := self._find_owners(seen, current):
+                self._own.add(seen)
+                for name in owners:
+                    self._by_name[name].add(seen)
+            elif seen not in self._chained:
+                self._unsent.add(seen)
+
+    def _find_owners(self, seen: CallInput, current: set[bytes]) -> set[bytes]:
+        if not self._by_name or seen.name in self._shared or seen.kind in _OF_PROCESS:
+            return set()
+        return current.intersection(parents(seen.name)) | ({seen.name} if seen.name in self._by_name else set())
+
+    def take_trace(self, outputs: list[CallInput]) -> CallTrace:
+        """Return the trace of the latest call, which has succeeded."""
+        new, self._unsent = sorted(self._unsent), set()
+        self._chained.update(new)
+        self._links += bool(new)
+        written = [output.name for output in outputs if output.stamp]
+        replaced = {output.name for output in outputs}
+        own = sorted(seen for seen in self._own if seen.name not in replaced)
+        return CallTrace(self._process if self._links else "", self._links, new, own + outputs, written)
 
 
 class InputCheck:
     """Decides which results are still valid.
 
     Attributes:
-        changed: an observation that no longer holds, if one was found.
+        changed: the observations that were found to hold no longer, in that order.
     """
 
     def __init__(self, chains: InputChains, is_unchanged: Callable[[CallInput], bool]) -> None:
         self.chains = chains
-        self.changed: CallInput | None = None
+        self.changed: dict[CallInput, None] = {}
         self._is_unchanged = cache(is_unchanged)
         self._valid_links: dict[str, int] = {}
 
@@ -107,9 +113,10 @@ class InputCheck:
         while valid < trace.links and valid + 1 in chain and self._are_unchanged(chain[valid + 1]):
             valid += 1
         self._valid_links[trace.process] = valid
-        return valid >= trace.links and self._are_unchanged(trace.outputs)
+        return valid >= trace.links and self._are_unchanged(trace.own)
 
     def _are_unchanged(self, inputs: list[CallInput]) -> bool:
         changed = next((observed for observed in inputs if not self._is_unchanged(observed)), None)
-        self.changed = self.changed or changed
+        if changed is not None:
+            self.changed[changed] = None
         return changed is None

@@ -105,6 +105,12 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     continues: str = ""
     """The id of the ended job whose place it takes in the list, if any."""
     live_paths: tuple[bytes, ...] = ()
+    main_file: bytes = b""
+    """The real path of a named map's main file. Tracebacks and compilers read it, which does not make it an input."""
+    is_away: bool = False
+    """Another device leads its map, and serves a stand-in for its folder. Even that device's own calls are remote."""
+    trace: bytes = b""
+    """The file in which the first calls on its device list the paths that they use, if those are to be sent ahead."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

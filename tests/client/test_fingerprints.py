@@ -7,8 +7,9 @@ import sys
 import numpy as np
 import pytest
 
-from meshwit.pycall.call_inputs import CallInput, CallTrace, InputCheck, InputKind
+from meshwit.pycall.call_inputs import CallTrace, InputCheck, InputLedger
 from meshwit.pycall.pickling.fingerprints import fingerprint_value
+from meshwit.workspace.path_stamps import CallInput, InputKind, stamp_code
 
 SOURCE = """
 import enum, functools
@@ -71,3 +72,34 @@ def test_result_depends_on_all_process_reads():
     for trace in traces:
         check.add(trace)
     assert list(map(check.is_valid, traces)) == [True, False, False, False]
+
+
+def list_outdated(calls, changed, early=()):
+    """Return the calls that a change invalidates. Each is the paths that its item names, and those that it reads."""
+    ledger, check, outdated = InputLedger("p"), InputCheck({}, lambda seen: seen.name != changed), []
+    ledger.share(early)
+    for number, (named, read) in enumerate(calls):
+        ledger.add_call(named.split(), [CallInput(InputKind.CONTENT, name) for name in read.split()])
+        check.add(trace := ledger.take_trace([]))
+        outdated += [] if check.is_valid(trace) else [number]
+    return outdated
+
+
+def test_a_named_file_counts_for_the_calls_that_name_or_read_it():
+    calls = [(b"a", b"a"), (b"b", b"b model"), (b"a", b""), (b"c", b"c a"), (b"d", b"d")]
+    assert list_outdated(calls, b"a") == [0, 2, 3]
+    assert list_outdated(calls, b"b") == [1]
+    assert list_outdated(calls, b"model") == [1, 2, 3, 4]
+    assert list_outdated(calls, b"a", early=[b"a"]) == [0, 1, 2, 3, 4]
+
+
+def test_files_in_a_named_folder_count_for_each_item_that_names_it():
+    calls = [(b"x", b"x/1"), (b"y", b"y/1"), (b"z", b"z/1"), (b"y", b"")]
+    assert list_outdated(calls, b"x/1") == [0]
+    assert list_outdated(calls, b"y/1") == [1, 3]
+
+
+def test_only_comments_and_layout_leave_the_stamp_of_code_alone():
+    assert stamp_code(b"class A:\n  x = '#a'") == stamp_code(b'# new\n\nclass A:\n    x = ("#a")  # why\n')
+    different = [b"x = '#a'", b"x = '#b'", b"x = 1", b"x = 1.0", b"x = (", b"x = ["]
+    assert len(set(map(stamp_code, different))) == len(different)

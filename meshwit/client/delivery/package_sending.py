@@ -17,12 +17,16 @@ from meshwit.peer.delivery.stored_callers import PackageSurvey
 
 
 def store_packages(
-    peer: ControlClient, store: BlobStore, python: CallerPython, modules: Iterable[str]
+    peer: ControlClient, store: BlobStore, python: CallerPython, modules: Iterable[str], view_arch: str = ""
 ) -> list[tuple[str, int]]:
-    """The blob of `sent_packages`, then the wheels for these modules. Raises OSError and PeerError."""
+    """Return the blob of `sent_packages`, then the wheels for these modules. Raises OSError and PeerError.
+
+    Args:
+        view_arch: see `PackageSurvey`.
+    """
     inventory, wheels = inventory_of(python.folders), {}
     pins = [pin for pin in inventory.pin_packages(modules, python.declared.requirements, {}).pins if pin.tags]
-    survey = msgspec.to_builtins(PackageSurvey(python.version, pins))
+    survey = msgspec.to_builtins(PackageSurvey(python.version, pins, view_arch))
     for name in peer.call("lacking-packages", list[str], survey) if pins else ():
         wheel = store.put_written(partial(write_wheel, inventory.packages[name]))
         wheels[name] = wheel.hash, wheel.size

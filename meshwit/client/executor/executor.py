@@ -45,9 +45,10 @@ from meshwit.workspace.live_paths import check_live_paths, resolve_live_paths
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from meshwit.client.executor import named_maps
+    from meshwit.client.executor import map_submission, named_maps
     from meshwit.client.executor.named_maps import MapJob
 else:
+    map_submission = lazy_module("meshwit.client.executor.map_submission")
     named_maps = lazy_module("meshwit.client.executor.named_maps")
 
 Function = str | Callable[..., Any]
@@ -361,6 +362,10 @@ def map(
     timeout: float | None = None,
     here: bool = False,
     name: str = "",
+    progress: bool = False,
+    initializer: Callable[..., object] | None = None,
+    initargs: tuple[Any, ...] = (),
+    keep_results: bool = False,
     **options: Any,
 ) -> Iterator[Any] | MapJob:
     """The results of a function or activity over items, in order, computed on the mesh on demand.
@@ -374,6 +379,9 @@ def map(
         timeout: seconds to wait for any one result. In a stored map, the time limit of each call.
         here: use a peer in this process even if one runs on this device.
         name: by which `fetch` and later calls find the map.
+        progress: show finished calls and time left, in terminals and notebooks.
+        initializer: called with `initargs` once per process, before its first call.
+        keep_results: a named map keeps its finished results even if its code or files have changed.
         options: the job options, except `every` and borrowing.
 
     Returns:
@@ -384,15 +392,25 @@ def map(
         PeerError: the map is stored, but no peer runs on this device.
     """
     queue = read_job_options("map", options, without=("every", *BORROWING))
+    if initializer is not None and not callable(initializer):
+        raise TypeError("initializer must be a callable")
+    if keep_results and (not name or queue.is_scheduled):
+        raise ValueError("keep_results needs a map that has a name and starts now")
     if name or queue.is_unattended or queue.on_end:
         if here:
             raise ValueError("a stored map needs the peer of this device: leave out `here`")
-        return named_maps.start_map(fn, iterables, name, read_job_options("map", options | {"timeout": timeout}))
-    executor = Executor(here=here)._reuse_processes()
+        prepare = None if initializer is None else (initializer, tuple(initargs))
+        settings = map_submission.MapSettings(prepare, progress, keep_results)
+        return named_maps.start_map(
+            fn, iterables, name, read_job_options("map", options | {"timeout": timeout}), settings
+        )
+    executor = Executor(here=here, initializer=initializer, initargs=initargs)
+    if initializer is None:  # its effects must not reach other maps
+        executor._reuse_processes()
     executor.on_demand = True  # unconsumed results are not computed
     executor._needs = parse_needs(queue) or StreamNeeds()
     executor._streams.queue = queue if queue.title or queue.priority else None
-    return _yield_results(executor, executor.map(fn, *iterables, timeout=timeout))
+    return _yield_results(executor, executor.map(fn, *iterables, timeout=timeout, progress=progress))
 
 
 def _yield_results(executor: Executor, results: Iterator[Any]) -> Iterator[Any]:

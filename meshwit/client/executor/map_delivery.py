@@ -23,17 +23,20 @@ FAILURES_SHOWN: Final = 10
 
 
 def deliver(job: RecordedJob, out: Path | None) -> None:
-    """Write the list of a complete map's values as one pickle, without loading any."""
+    """Write a map's values as one pickle, without loading any: a list, or a dict by position if some are missing."""
     results = _read(job)
-    items = [item for _, item in sorted(results.items.items()) if has_succeeded(item)]
-    if out is None or len(items) < len(results.details.calls):
+    values = {number: item for number, item in sorted(results.items.items()) if has_succeeded(item)}
+    is_complete = len(values) == len(results.details.calls)
+    if out is None or not (values or is_complete):
         return
     out.mkdir(parents=True, exist_ok=True)
-    file = out / f"map-{job.id}.pickle"
+    file = out / f"map-{job.id}{'' if is_complete else '-partial'}.pickle"
+    enclosed = {number: _enclose(item) for number, item in values.items()}
     with file.with_suffix(".part").open("wb") as target:
-        pickle.dump(list(map(_enclose, items)), target, 5)
+        pickle.dump(list(enclosed.values()) if is_complete else enclosed, target, 5)
     file.with_suffix(".part").replace(file)
-    job.confirm()
+    if is_complete:
+        job.confirm()
     console.say(f"wrote {file}")
 
 
@@ -49,8 +52,9 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
         listed = [_to_json(values.get(number)) for number in range(total)]
         print(json.dumps({"id": job.id, "state": state, "values": listed, "errors": errors, "error": job.error}))
     else:
-        for value in values.values():
-            print(one_line(repr(value), 200))
+        for number, value in values.items():
+            position = "" if len(values) == total else f"{number}: "
+            print(position + one_line(repr(value), 200))
         for number in list(errors)[:FAILURES_SHOWN]:
             console.say(sanitize(f"item {number} failed: {errors[number]}"))
         if job.error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pickle
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -27,6 +27,9 @@ class MapDetails(StoredCaller, frozen=True):
         installed: the caller's packages, with their versions.
         classes: see `describe_sent_classes`.
         chains: those on which its reused results depend.
+        parts: the fingerprints of which `function` is made, by what a message calls them.
+        globals: those of some of the function's globals, by their names.
+        outdated: the items whose results were kept only on the user's word.
     """
 
     function: bytes
@@ -35,6 +38,23 @@ class MapDetails(StoredCaller, frozen=True):
     classes: dict[str, tuple[str, bytes]]
     chains: InputChains
     options: JobOptions
+    parts: dict[str, bytes] = {}
+    globals: dict[str, bytes] = {}
+    outdated: list[int] = []
+
+
+class MapItems(NamedTuple):
+    """The outcomes of a map so far, by the positions of their items.
+
+    Attributes:
+        values: what calls have returned.
+        errors: what calls have raised, or why their value cannot be loaded.
+        pending: the items that have no outcome.
+    """
+
+    values: dict[int, Any]
+    errors: dict[int, Exception]
+    pending: list[int]
 
 
 class MapResults:
@@ -68,6 +88,19 @@ class MapResults:
                 self.items.pop(item.number, None)
         self.job.error = self.job.error.replace("`Python.CallStored`", "the function")
         return new
+
+    def load_all(self) -> MapItems:
+        """Return the outcomes as of the last `update`."""
+        outcomes = MapItems({}, {}, [])
+        for number in range(len(self.details.calls)):
+            if number not in self.items:
+                outcomes.pending.append(number)
+                continue
+            try:
+                outcomes.values[number] = self.load(number)
+            except Exception as error:  # a call can raise anything
+                outcomes.errors[number] = error
+        return outcomes
 
     def load(self, number: int) -> Any:
         """The value of an item. Raises the exception of its call."""

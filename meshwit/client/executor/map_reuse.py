@@ -4,33 +4,34 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
-from meshwit.client.executor.map_results import MapResults, has_succeeded, read_trace
-from meshwit.client.executor.map_submission import MapSubmission
+from meshwit.client.executor.map_results import MapDetails, MapResults, has_succeeded, read_trace
+from meshwit.client.executor.map_submission import THE_FUNCTION, MapSubmission
 from meshwit.model.delivery import JobKind
-from meshwit.model.display_text import count_text
+from meshwit.model.display_text import count_text, list_some, sanitize
 from meshwit.model.job_variables import describes_session
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView
 from meshwit.peer.delivery.job_secrets import read_private_parts
-from meshwit.pycall.call_inputs import CallInput, InputCheck, InputKind, stamp_path
+from meshwit.pycall.call_inputs import InputCheck
 from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
 from meshwit.system import SYSTEM
+from meshwit.workspace.path_stamps import CallInput, InputKind, hash_content, stamp_code, stamp_path
 
 EARLIER_MAX: Final = 5
 """Maps of one name that are compared. Each may have to be fetched from another device."""
 
 
 class EarlierMap:
-    """A map with the same function as a submission. Methods raise PeerError."""
+    """A map with the same name as a submission. Methods raise PeerError."""
 
     def __init__(self, results: MapResults, submission: MapSubmission, *, is_latest: bool, started: float) -> None:
         self._started_ns = int(started * 10**9)
@@ -39,14 +40,27 @@ class EarlierMap:
         self._variables = parts.environment.variables if parts and parts.environment else None
         self._current_variables = dict(os.environ)
         self._check = InputCheck(results.details.chains, self._is_unchanged)
-        self._is_current = self.accepts(results.update())
+        self._changed_parts = _list_changed_parts(results.details, submission)
+        self._outdated = set(results.details.outdated)
+        self._is_current = self.accepts(results.update()) and not self._outdated
 
     def accepts(self, new: Iterable[RecordedItem]) -> bool:
         """Whether these further results are those that the submission would get."""
         traces = [read_trace(item) for item in new if has_succeeded(item)]
         for trace in traces:
             self._check.add(trace)
-        return all(map(self._check.is_valid, traces))
+        return self.has_same_code and all(map(self._check.is_valid, traces))
+
+    @property
+    def has_same_code(self) -> bool:
+        """Whether nothing has changed that concerns all calls."""
+        return not self._changed_parts
+
+    def count_finished(self) -> int:
+        """Return for how many of the submission's items it has a value."""
+        calls = self.results.details.calls
+        finished = Counter(calls[number] for number, item in self.results.items.items() if has_succeeded(item))
+        return (finished & Counter(self._submission.calls)).total()
 
     @property
     def can_stand_in(self) -> bool:
@@ -65,28 +79,57 @@ class EarlierMap:
     def replace(self, peer: ControlClient) -> str:
         """Start the submission with the results that are still valid, and return its id."""
         results, submission = self.results, self._submission
-        valid: dict[bytes, deque[Any]] = defaultdict(deque)  # equal calls may be random, so each result counts once
-        finished = [item for _, item in sorted(results.items.items()) if has_succeeded(item)]
-        for item in finished:
-            if self._check.is_valid(read_trace(item)):
-                valid[results.details.calls[item.number]].append(item.value)
-        if changed := self._check.changed:
-            count = count_text(len(finished) - sum(map(len, valid.values())), "result")
-            log_warning(f"{submission.name}: {count} cannot be reused, because {_explain(changed)}")
-        reused = {number: valid[call].popleft() for number, call in enumerate(submission.calls) if valid.get(call)}
+        usable: dict[bytes, deque[RecordedItem]] = defaultdict(deque)  # equal calls may be random, so each counts once
+        wanted, stale = set(submission.calls), set()
+        for number, item in sorted(results.items.items()):
+            if has_succeeded(item) and (call := results.details.calls[number]) in wanted:
+                if self._changed_parts or number in self._outdated or not self._check.is_valid(read_trace(item)):
+                    stale.add(number)
+                if number not in stale or submission.settings.keep_results:
+                    usable[call].append(item)
+        self._report(len(stale))
+        reused = {number: usable[call].popleft() for number, call in enumerate(submission.calls) if usable.get(call)}
         adopt_sent_classes(results.details.classes)
         is_same_place = results.job.is_home and results.details.program.folder == submission.folder
-        if is_same_place and set(submission.calls).issuperset(results.details.calls):
+        is_continued = self.has_same_code or submission.settings.keep_results
+        if is_same_place and is_continued and set(submission.calls).issuperset(results.details.calls):
             with contextlib.suppress(PeerError):  # it has just ended
                 if not results.has_ended:
                     peer.cancel_job(results.job.id)
                     results.update()
             results.job.confirm()
-        return submission.start(peer, reused, self._check.chains if reused else {})
+        values = {number: item.value for number, item in reused.items()}
+        outdated = [number for number, item in reused.items() if item.number in stale]
+        return submission.start(peer, values, self._check.chains if reused else {}, outdated)
 
-    def _has_same_variables(self) -> bool:
-        names = {*(self._variables or ()), *self._current_variables}
-        return all(self._has_same_variable(name) for name in names if not describes_session(name))
+    def _report(self, stale: int) -> None:
+        if not stale:
+            return
+        count, reason = count_text(stale, "result"), self._explain()
+        if self._submission.settings.keep_results:
+            message = f"keeping {count}, although {reason}"
+        else:
+            message = f"{count} cannot be reused, because {reason}; keep_results=True would keep what is finished"
+        log_warning(sanitize(f"{self._submission.name}: {message}"))
+
+    def _explain(self) -> str:
+        changed = self._changed_parts[:]
+        for observed in () if changed else self._check.changed:
+            name = os.fsdecode(observed.name)
+            if observed.kind is InputKind.UNKNOWN:
+                reader = f"native code ({name}) without a file view" if name else "another process, a server or a query"
+                return f"the calls use {reader}, so their inputs are unknown"
+            if observed.kind is InputKind.VARIABLE:
+                changed += [f"the variable {each}" for each in ([name] if name else self._list_changed_variables())]
+            else:
+                changed.append(name or "the folder")
+        if changed:
+            return f"{list_some(list(dict.fromkeys(changed)))} changed"
+        return "an earlier run kept outdated results" if self._outdated else "the record of their inputs is incomplete"
+
+    def _list_changed_variables(self) -> list[str]:
+        names = sorted({*(self._variables or ()), *self._current_variables})
+        return [name for name in names if not (describes_session(name) or self._has_same_variable(name))]
 
     def _has_same_variable(self, name: str) -> bool:
         return self._variables is not None and self._variables.get(name) == self._current_variables.get(name)
@@ -94,9 +137,10 @@ class EarlierMap:
     def _is_unchanged(self, observed: CallInput) -> bool:
         name, submission = os.fsdecode(observed.name), self._submission
         if observed.kind is InputKind.VARIABLE:
-            return self._has_same_variable(name) if name else self._has_same_variables()
+            return self._has_same_variable(name) if name else not self._list_changed_variables()
         if observed.kind is InputKind.ARCHIVED:
-            return submission.archived.get(name) == observed.stamp
+            content = submission.archived.get(name)
+            return content is not None and any(stamp(content) == observed.stamp for stamp in (hash_content, stamp_code))
         path = os.path.join(submission.folder, name)
         if observed.kind is InputKind.UNKNOWN or stamp_path(observed.kind, path) != observed.stamp:
             return False
@@ -115,25 +159,39 @@ def list_own_maps(peer: ControlClient, name: str) -> list[JobView]:
 
 
 def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierMap | None:
-    """The latest readable map with the same name and function, and with packages that are all still installed."""
+    """Return the recent map of the same name that has the most to offer.
+
+    That is the latest one with the same code, or else the latest of all. On the user's word any result will do, so it
+    is then the one with the most results: the user may have interrupted a run that began to compute them again.
+    """
+    best: EarlierMap | None = None
     for position, view in enumerate(list_own_maps(peer, submission.name)[:EARLIER_MAX]):
         with contextlib.suppress(PeerError):
             if view.state == "scheduled":
                 continue
-            details = (results := MapResults(RecordedJob(peer, view.id))).details
-            if details.function == submission.function and set(submission.installed).issuperset(details.installed):
-                return EarlierMap(results, submission, is_latest=position == 0, started=view.started)
-            if view.undelivered and not details.options.is_unattended:  # its caller has moved on, so it may expire
-                results.update()
-                results.job.confirm()
-    return None
+            earlier = EarlierMap(
+                MapResults(RecordedJob(peer, view.id)), submission, is_latest=position == 0, started=view.started
+            )
+            if submission.settings.keep_results:
+                best = max(best or earlier, earlier, key=EarlierMap.count_finished)
+            elif earlier.has_same_code:
+                return earlier
+            best = best or earlier
+            if view.undelivered and not earlier.results.details.options.is_unattended:
+                earlier.results.job.confirm()  # its caller has moved on, so it may expire
+    return best
 
 
-def _explain(changed: CallInput) -> str:
-    name = os.fsdecode(changed.name)
-    if changed.kind is InputKind.UNKNOWN:
-        reader = f"native code ({name})" if name else "another process, a server or a query"
-        return f"the calls use {reader}, whose inputs are unknown"
-    if changed.kind is InputKind.VARIABLE:
-        return f"the variable {name} has changed" if name else "a variable has changed"
-    return f"{name or 'the folder'} has changed"
+def _list_changed_parts(earlier: MapDetails, submission: MapSubmission) -> list[str]:
+    """Name the changes that concern all calls. A newly installed package is none."""
+    changed = []
+    if earlier.function != submission.function:
+        names = earlier.parts | submission.parts if earlier.parts else ()
+        changed = [name for name in names if earlier.parts.get(name) != submission.parts.get(name)] or ["meshwit"]
+    variables = [f"`{name}`" for name, now in submission.globals.items() if earlier.globals.get(name, now) != now]
+    if variables and THE_FUNCTION in changed:
+        changed = sorted(variables) + [name for name in changed if name != THE_FUNCTION]
+    if gone := sorted(set(earlier.installed).difference(submission.installed)):
+        named = [f"the package {name.partition('-')[0]}" for name in gone if name.endswith("-info")]
+        changed += named or ["an installed package"]
+    return changed

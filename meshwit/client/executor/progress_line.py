@@ -26,11 +26,12 @@ class ProgressLine:
 
     Args:
         total: number of calls; None if unknown.
+        earlier: how many had ended before. They say nothing about the time left.
     """
 
-    def __init__(self, total: int | None) -> None:
+    def __init__(self, total: int | None, earlier: int = 0) -> None:
         self._total = total
-        self._count = 0
+        self._count = self._earlier = earlier
         self._began = time.monotonic()
         self._drawn_at = 0.0
         self._shown = ""
@@ -44,6 +45,13 @@ class ProgressLine:
         with _lock:
             self._count += 1
             if time.monotonic() - self._drawn_at >= DRAW_EVERY_S and self in _lines:
+                self.draw()
+
+    def advance_to(self, count: int) -> None:
+        """Set the number of calls that have ended."""
+        with _lock:
+            if count != self._count or not self._drawn_at:
+                self._count = count
                 self.draw()
 
     def close(self) -> None:
@@ -74,8 +82,9 @@ class ProgressLine:
         line = f"[{'#' * full}{'.' * (BAR_CHARS - full)}] {self._count:,} of {self._total:,}"
         if self._count >= self._total:
             return f"{line} in {format_duration(elapsed_s)}"
-        left_s = elapsed_s / self._count * (self._total - self._count) if self._count else 0.0
-        return f"{line}, {format_duration(left_s)} left" if self._count > 1 else line
+        if (timed := self._count - self._earlier) <= 1:
+            return line
+        return f"{line}, {format_duration(elapsed_s / timed * (self._total - self._count))} left"
 
     def _write(self, text: str) -> None:
         if text and self._is_shown:

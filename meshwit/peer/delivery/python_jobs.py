@@ -28,6 +28,7 @@ from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.replication.records import JobSpec
+from meshwit.workspace.file_view.availability import explain_copying
 
 _sent_packages = lazy_module("meshwit.environments.sent_packages")
 
@@ -56,6 +57,8 @@ class PythonJobs:
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("that device has another owner")
+        if survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch):
+            return []
         if survey.python != THIS_PYTHON:
             return [pin.name for pin in survey.pins]
         return list(await asyncio.to_thread(_sent_packages.list_lacking, survey.pins))
@@ -74,7 +77,8 @@ class PythonJobs:
             if spec.submitter != engine.me or not os.path.isdir(program.folder):
                 folders = (SENT_PREFIX + caller.packages,)
                 python = program.python and replace(program.python, folders=folders)
-                program = replace(program.for_other_devices(same_person=True), serves_folder=False, python=python)
+                program = program.for_other_devices(same_person=True)
+                program = replace(program, serves_folder=False, python=python, view=None)
             running.calling = program
             presence = CallerPresence.PRESENT if program.folder else CallerPresence.ABSENT
             engine.leader_service.apply(running.leader, _set_caller, presence)

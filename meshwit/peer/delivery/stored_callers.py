@@ -32,10 +32,15 @@ class StoredCaller(msgspec.Struct, frozen=True):
 
 
 class PackageSurvey(msgspec.Struct, frozen=True):
-    """Asks which packages of a caller with this Python version its owner's other devices lack."""
+    """Asks which packages of a caller with this Python version its owner's other devices lack.
+
+    Attributes:
+        view_arch: if set, the caller stays to serve views, so a device with views and this processor lacks none.
+    """
 
     python: str
     pins: list[PackagePin]
+    view_arch: str = ""
 
 
 class TrainingCaller(msgspec.Struct, frozen=True):

@@ -128,7 +128,7 @@ class WorkerEnvironment(Codec):
             THREADS.limit_fixed_pools(cores)
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))
         if self.inputs is not None:
-            self.inputs.start()
+            self.inputs.start(calling.get("sources", {}), os.fsdecode(calling.get("main_file", b"")))
         self._settings.take(calling)
         self.import_effects.take(calling.get("imports", ()))
         if calling["initializer"] and not self._tenant:
@@ -387,12 +387,14 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     )
     if calling is not None and calling.get("imports"):
         function = _workshop.import_effects.before(function)
-    if _workshop.inputs is not None and calling is not None:
+    if _workshop.inputs is not None and calling is not None and ViewedCalls.current is None:
         function = _workshop.inputs.traced(function, is_caller_absent=not calling["serves_folder"])
     if _workshop.foreign_files is not None and calling is not None:
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     if ViewedCalls.current is not None:
         function = ViewedCalls.current.checked(function, *setup["view_step"])
+        if _workshop.inputs is not None:  # the view knows a call's files only once it has checked them
+            function = _workshop.inputs.traced(function, is_caller_absent=False)
     CallLoading.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
     function = THREADS.limit_threads(function, setup.get("cores", 0))
     if calling is None:

@@ -28,6 +28,7 @@ _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 @dataclass(slots=True)
 class _Step:
     leave: Callable[[str], None] | None
+    is_last_resort: bool
     has_left: bool = False
     viewed_batches: set[int] = field(default_factory=set)
     outdated: Counter[int] = field(default_factory=Counter)
@@ -46,9 +47,14 @@ class StepViews:
         self._refuse, self._notify = refuse, notify
         self._steps: dict[int, _Step] = {}
 
-    def open(self, number: int, leave: Callable[[str], None] | None) -> None:
-        """Follow a step. `leave` prepares it without a view, for a reason; None if it requires one."""
-        self._steps[number] = _Step(leave)
+    def open(self, number: int, leave: Callable[[str], None] | None, *, is_last_resort: bool = False) -> None:
+        """Follow a step.
+
+        Args:
+            leave: prepares it without a view, for a reason; None if it requires one.
+            is_last_resort: no other device would repeat a call that the view refuses, so the step then leaves it.
+        """
+        self._steps[number] = _Step(leave, is_last_resort)
 
     def close(self, number: int) -> None:
         """Forget a step."""
@@ -74,7 +80,7 @@ class StepViews:
                 self._refuse(number, "has a processor that lacks an instruction of the caller's software")
             elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
                 step.outdated[item] += 1
-            elif step.leave and (reason := _explain_leaving(failure)):
+            elif step.leave and (reason := _explain_leaving(failure, is_last_resort=step.is_last_resort)):
                 if not step.has_left:
                     step.has_left = True
                     step.leave(reason)
@@ -93,13 +99,13 @@ class StepViews:
                 self._notify(number, _REMEDY)
 
 
-def _explain_leaving(failure: TaskFailure) -> str:
+def _explain_leaving(failure: TaskFailure, *, is_last_resort: bool) -> str:
     is_broken = failure.kind == "unloadable" and failure.type in ("", "ImportError", "ModuleNotFoundError")
     if failure.kind == "unstartable" or is_broken:
         cause = failure.traceback.strip().rpartition("\n")[2] or failure.message
         return f"the caller's Python does not start there ({cause})"
-    if failure.type.endswith("UnviewableForeignFileError"):
-        return f"a call {failure.message.partition(', since it ')[2]}"
+    if failure.type.endswith("ForeignFileError" if is_last_resort else "UnviewableForeignFileError"):
+        return f"a call {failure.message.partition(', since it ')[2] or failure.message}"
     if (found := _MISSING_MODULE.fullmatch(failure.message)) and is_installed(found[1]):
         return f"only it has {found[1]}"
     return ""

@@ -226,9 +226,10 @@ class WorkerService:
         return max(0, min(pool.free_slots, self.host.free_slots) - len(hosted.queue))
 
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
-        """Whether the tasks of a caller on another device see its files here."""
+        """Whether the tasks of a caller see its files in a view. On the leader's device, only a named map needs one."""
         view = opened.calling and opened.calling.view
-        is_served = self._relation(leader, opened) == (False, True)
+        own, same_person = self._relation(leader, opened)
+        is_served = bool(opened.calling and opened.calling.traces_inputs) if own else same_person
         return bool(view and is_served and not explain_copying(self.capabilities, view.terms.arch))
 
     def _skips_blobs(self, leader: PeerId, step: int) -> bool:
@@ -498,8 +499,9 @@ class WorkerService:
         opened, calling, codec_setup = step.opened, step.opened.calling, self._pool_options["codec_setup"]
         access = self.view_access(step.number, step.leader, setup.tenant)
         assert calling and calling.view and access
-        paths = _device_paths.list_device_paths(calling.view.user, is_home=False)
-        variables = calling.environment | select_own(os.environ)
+        is_home = step.leader == self._me and not calling.is_away
+        paths = _device_paths.list_device_paths(calling.view.user, is_home=is_home)
+        variables = calling.environment if is_home else calling.environment | select_own(os.environ)
         viewed = ViewedPython(
             device=step.leader,
             caller=calling.view,
@@ -510,12 +512,16 @@ class WorkerService:
             is_training=calling.python is not None and calling.python.declared.is_subprocess,
             blobs=codec_setup["blobs"],
             scratch=codec_setup["scratch"],
+            is_home=is_home,
+            traces_inputs=calling.traces_inputs,
+            trace=calling.trace if is_home else b"",
         )
         shape = viewed.access, viewed.local_paths, viewed.live_paths, viewed.is_training
         self._count_exactly(step.number)
-        if UNGUARDED in self.capabilities and not viewed.is_training:
+        if UNGUARDED in self.capabilities and not (viewed.is_training or is_home):
             self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)
-        self._views.open(step.number, None if calling.view.terms.is_required else leave)
+        may_leave = is_home or not calling.view.terms.is_required
+        self._views.open(step.number, leave if may_leave else None, is_last_resort=step.leader == self._me)
         prepare(
             self.admission.move_into_view(setup, opened, paths.add_drivers(variables)),
             partial(WorkerPool, 1, viewed=viewed, **self._pool_options),

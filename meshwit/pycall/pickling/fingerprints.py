@@ -95,6 +95,10 @@ def _canonical_pickler(base: Any) -> Any:
             return ["tuple", *value] if kind is tuple and _is_flat(value) else None
 
         def reducer_override(self, value: Any) -> Any:
+            if type(value).__module__.startswith("numba.") and hasattr(value, "_reduce_states"):
+                # A compiled function is pickled with an id that is new in each process.
+                parts = {name: part for name, part in value._reduce_states().items() if name != "uuid"}
+                return str, (type(value).__name__,), parts
             reduced = super().reducer_override(value)
             if isinstance(reduced, tuple) and len(reduced) == 6 and isinstance(state := reduced[2], tuple):
                 if isinstance(value, FunctionType):

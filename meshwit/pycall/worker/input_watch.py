@@ -1,4 +1,8 @@
-"""Observes the files and variables that the calls of a named map use in this process; see `call_inputs`."""
+"""Observes the files and variables that the calls of a named map use in this process; see `call_inputs`.
+
+In a file view, the view reports the files, whichever code has used them. Without one, only Python's audit events do, so
+a call that loads unknown native code or starts a program has unknown inputs.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ import re
 import sys
 import threading
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import BuiltinFunctionType
 from typing import Any, Final
@@ -20,7 +24,8 @@ import meshwit
 from meshwit.environments.caller import package_folders
 from meshwit.model.job_variables import describes_session
 from meshwit.outcome import PickledError
-from meshwit.pycall.call_inputs import ABSENT, CallInput, CallTrace, InputKind, stamp_path
+from meshwit.pycall.call_inputs import InputLedger
+from meshwit.pycall.named_paths import PATH_CHARS_MAX
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
@@ -29,6 +34,10 @@ from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_ctypes_us
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError
 from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES
+from meshwit.pycall.worker.viewed_calls import ViewedCalls
+from meshwit.system import known_tools
+from meshwit.workspace.file_view.call_protocol import CallStamps
+from meshwit.workspace.path_stamps import ABSENT, CallInput, InputKind, stamp_code, stamp_path
 
 _STATUS_EVENT: Final = "meshwit.status"
 _READS: Final = {_STATUS_EVENT: InputKind.STATUS, "os.listdir": InputKind.LISTING, "os.scandir": InputKind.LISTING}
@@ -39,7 +48,8 @@ _CTYPES: Final = ("ctypes.dlopen", "ctypes.dlsym")
 _WATCHED: Final = frozenset({*_READS, *_WRITES, *_OPAQUE, *_CTYPES, "open", "exec", "sqlite3.connect", CALL_BEGINS})
 _SPAWNERS: Final = tuple(f"multiprocessing.popen_{name}" for name in ("spawn_posix", "spawn_win32", "forkserver"))
 _SYSTEM: Final = ("/proc/", "/sys/", "/dev/null", "/dev/urandom", "/dev/shm/sem.", "/usr/share/", "/usr/lib")
-_PATH_CHARS_MAX: Final = 1024
+_UNVIEWED: Final = ("/dev/", *(f"{os.fsdecode(folder)}/" for folder in known_tools.SYSTEM_SOFTWARE.entries))
+"""A view does not report what is used in these folders."""
 
 
 class InputWatch:
@@ -54,10 +64,13 @@ class InputWatch:
         self._ignored = tuple(os.path.join(str(folder), "") for folder in own)
         self._modules = str(scratch / MODULES)
         self._folder = ""
-        self._process, self._links = uuid.uuid4().hex[:16], 0
-        self._is_active = False
+        self._ledger, self._view = InputLedger(uuid.uuid4().hex[:16]), ViewedCalls.current
+        self._is_active = self._has_called = False
         self._busy: set[int] = set()
-        self._known: set[CallInput] = set()
+        self._sources: Mapping[str, bytes] = {}
+        self._executed: set[str] = set()
+        self._code_files: set[str] = set()
+        self._examined: set[str] = set()
         self._read: dict[tuple[InputKind, str], str] = {}
         self._written: set[str] = set()
         self._appended: set[str] = set()
@@ -66,12 +79,19 @@ class InputWatch:
         self._extensions = ExtensionScan()
         _audit_status_calls()
 
-    def start(self) -> None:
-        """Begin in the caller's folder, or its copy. What modules read from now on counts for the first call."""
+    def start(self, sources: Mapping[str, bytes], main_file: str) -> None:
+        """Begin in the caller's folder, or its copy. What modules read from now on counts for the first call.
+
+        Args:
+            sources: the code that is loaded for these modules, whatever their files hold by then.
+            main_file: see `CallerContext`.
+        """
+        self._sources = sources
+        self._code_files.add(main_file)
         if self._folder:
             return
         self._folder, self._is_active = os.path.join(os.getcwd(), ""), True
-        if ForeignFiles.current is None:
+        if ForeignFiles.current is None and self._view is None:
             native_files.install()
         sys.addaudithook(self._audit)
         environ: Any = os._Environ
@@ -100,23 +120,42 @@ class InputWatch:
         """
 
         def call(item: Any) -> Any:
-            if is_caller_absent and (named := item[-1]):  # native code might miss this argument's file unnoticed
-                raise ForeignFileError(f"{USES} {named.decode(errors='replace')}")
+            named = item[-1].split(b"\0") if item[-1] else []
+            if is_caller_absent:
+                _require_files(named)
             self._is_active, self._written, self._mentioned = True, set(), set()
             try:
                 outcome = function(item)
             except PickledError as error:
                 if is_caller_absent and _may_be_local(error.reason):
                     raise error.reason from error.reason.__cause__
+                self._record_call(named)
                 raise
             finally:
                 self.pause()
-            with self._unobserved():
-                return *outcome, [msgspec.msgpack.encode(self._take_trace())]
+            outputs = self._record_call(named)
+            has_returned = outcome[0]
+            return *outcome, [msgspec.msgpack.encode(self._ledger.take_trace(outputs))] if has_returned else []
 
         return call
 
-    def _take_trace(self) -> CallTrace:
+    def _record_call(self, named: list[bytes]) -> list[CallInput]:
+        """Give the inputs of the call that has just ended to the ledger, and return its outputs."""
+        self.pause()
+        with self._unobserved():
+            if self._view is None:
+                self._note_unobservable()
+            inputs, outputs = self._take_audited()
+            if self._view is not None and self._view.stamps:
+                stamps = msgspec.msgpack.decode(self._view.stamps, type=CallStamps)
+                self._view.stamps = b""
+                inputs.update(self._select_viewed(stamps))
+                outputs += [self._describe(kind, os.fsdecode(path), stamp) for kind, path, stamp in stamps.outputs]
+        self._examined = set()
+        self._ledger.add_call(named, inputs)
+        return outputs
+
+    def _note_unobservable(self) -> None:
         if any(map(sys.modules.__contains__, _SPAWNERS)):
             self._read[InputKind.UNKNOWN, ""] = ABSENT
         for package in self._extensions.find_new():
@@ -124,20 +163,30 @@ class InputWatch:
         for path in self._mentioned - self._written - self._appended:  # for native code that raises no events
             if os.path.isfile(path):
                 self._note_read(InputKind.CONTENT, path)
+
+    def _take_audited(self) -> tuple[set[CallInput], list[CallInput]]:
         written = {path: stamp_path(InputKind.CONTENT, path) for path in self._written}
-        observed = {
+        inputs = {
             self._describe(InputKind.CONTENT, name, written[name])
             if name in written and kind is not InputKind.LISTING
             else self._describe(kind, name, stamp)
             for (kind, name), stamp in self._read.items()
+            if kind is not InputKind.STATUS or name not in self._code_files
         }
-        new, self._read = sorted(observed - self._known), {}
-        self._known |= observed
-        self._links += bool(new)
+        self._read = {}
         outputs = [self._describe(InputKind.CONTENT, path, stamp) for path, stamp in written.items() if stamp]
         extended = {path: stamp_path(InputKind.APPENDED, path) for path in self._appended}
         outputs += [self._describe(InputKind.APPENDED, path, stamp) for path, stamp in extended.items() if stamp]
-        return CallTrace(self._process if self._links else "", self._links, new, outputs)
+        return inputs, outputs
+
+    def _select_viewed(self, stamps: CallStamps) -> Iterator[CallInput]:
+        """Modules count by their code. Opening a file examines it, so its time counts only if Python asked for it."""
+        for kind, name, stamp in stamps.inputs:
+            path = os.fsdecode(name)
+            if path not in self._code_files and not os.path.join(path, "").startswith(self._ignored):
+                yield self._describe(kind, path, stamp)
+                if path in self._examined and name in stamps.statuses:
+                    yield self._describe(InputKind.STATUS, path, stamps.statuses[name])
 
     def _describe(self, kind: InputKind, name: str, stamp: str) -> CallInput:
         if name.startswith(self._modules):
@@ -152,11 +201,36 @@ class InputWatch:
         if ForeignFiles.current is not None and ForeignFiles.current.is_busy:
             return
         if event in _CTYPES:
-            if is_opaque_ctypes_use():
+            if self._view is None and is_opaque_ctypes_use():
                 self._read[InputKind.UNKNOWN, "ctypes"] = ABSENT
         elif event == "exec" or not asks_for_itself():
             with self._unobserved():
-                self._observe(event, arguments)
+                if event == CALL_BEGINS and not self._has_called:
+                    self._share_early_reads()
+                if self._view is None or not self._leave_to_view(event, arguments):
+                    self._observe(event, arguments)
+
+    def _share_early_reads(self) -> None:
+        self._has_called = True
+        paths = [name for _, name in self._read]
+        paths += map(os.fsdecode, self._view.list_read()) if self._view else ()
+        self._ledger.share(self._describe(InputKind.CONTENT, path, ABSENT).name for path in paths)
+
+    def _leave_to_view(self, event: str, arguments: tuple[Any, ...]) -> bool:
+        """Return whether the view reports the files of an event, and if so note what it does not see."""
+        if event in PROGRAM_EVENTS:
+            self._read[InputKind.VARIABLE, ""] = ABSENT
+            return True
+        if event in ("os.fork", CALL_BEGINS):
+            return True
+        if event == "exec" or event in _OPAQUE:
+            return False
+        path = self._resolve(arguments[0])
+        if event == _STATUS_EVENT:
+            self._examined.add(path)
+        if event == "open" and path in self._code_files:  # the call takes a module's file as data
+            return False
+        return path.startswith(self._folder) or not path.startswith(_UNVIEWED)
 
     def _observe(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event in _OPAQUE or (event == "sqlite3.connect" and arguments[0] == native_files.UNKNOWN_DATABASE):
@@ -167,7 +241,7 @@ class InputWatch:
         elif event in _WRITES:
             self._written.update(filter(None, map(self._resolve, arguments[: _WRITES[event]])))
         elif event == "exec":
-            self._note_read(InputKind.CONTENT, self._resolve(getattr(arguments[0], "co_filename", "")))
+            self._note_code(self._resolve(getattr(arguments[0], "co_filename", "")))
         elif path := self._resolve("." if arguments[0] is None else arguments[0]):
             if event in _READS:
                 self._note_read(_READS[event], path)
@@ -176,6 +250,15 @@ class InputWatch:
             else:
                 self._note_native(path)
                 self._note_read(InputKind.CONTENT, "" if event == "open" else f"{path}-wal")
+
+    def _note_code(self, path: str) -> None:
+        if not path or path in self._executed or not os.path.isfile(path):
+            return
+        self._executed.add(path)
+        self._code_files |= {path, os.path.realpath(path)}
+        names = (name for name in self._sources if getattr(sys.modules.get(name), "__file__", None) == path)
+        name = next(names, None)
+        self._read[InputKind.CODE, path] = stamp_code(self._sources[name]) if name else stamp_path(InputKind.CODE, path)
 
     def _note_opened(self, path: str, flags: int) -> None:
         if not flags & (os.O_WRONLY | os.O_TRUNC | os.O_EXCL):
@@ -229,6 +312,12 @@ class InputWatch:
             self._busy.discard(threading.get_ident())
 
 
+def _require_files(named: list[bytes]) -> None:
+    """Fetch the files that an item names, or stop its call. Native code might miss them unnoticed."""
+    if named:
+        raise ForeignFileError(f"{USES} {named[0].decode(errors='replace')}")
+
+
 def _may_be_local(error: BaseException) -> bool:
     """Native libraries have their own exceptions for a missing file."""
     mentions_file = re.search(r"(?i)\b(file|path|directory|open)", str(error))
@@ -239,7 +328,7 @@ def _list_mentions(function: Any, arguments: tuple[Any, ...]) -> list[object]:
     values = list(arguments)
     if code := getattr(function, "__code__", None):
         values += [*code.co_consts, *map(getattr(function, "__globals__", {}).get, code.co_names)]
-    return [value for value in values if isinstance(value, str | Path) and len(str(value)) <= _PATH_CHARS_MAX]
+    return [value for value in values if isinstance(value, str | Path) and len(str(value)) <= PATH_CHARS_MAX]
 
 
 def _audit_status_calls() -> None:

@@ -46,12 +46,14 @@ class ViewedCalls:
     Attributes:
         current: set in a process that runs in a view.
         scratch: a folder of this device.
+        stamps: the encoded `CallStamps` of the latest call of a named map that has used files.
     """
 
     current: ViewedCalls | None = None
 
     def __init__(self, channel: int, flag: int, scratch: Path) -> None:
         self.scratch = scratch
+        self.stamps = b""
         self._channel, self._flag = socket.socket(fileno=channel), mmap.mmap(flag, 1)
         self._channel.set_inheritable(False)
         os.close(flag)
@@ -101,6 +103,10 @@ class ViewedCalls:
 
         return call
 
+    def list_read(self) -> list[bytes]:
+        """Return the files that this process has read since the end of its last call."""
+        return list(self._request("list-read")[1])
+
     @contextlib.contextmanager
     def live(self) -> Iterator[None]:
         """Within the block, files reach the caller when they are closed, and the caller's changes show at once."""
@@ -119,9 +125,18 @@ class ViewedCalls:
         shared = {os.fsencode(os.path.realpath(folder)): lookups for folder, lookups in self._shared_folders.items()}
         searched = set(map(os.path.realpath, self._searched))
         imports = [folder for folder in map(_resolve, sys.path) if folder not in searched]
-        end = CallEnd(has_raised, is_abandoned, sorted(self._locked), shared, imports, self._began)
+        end = CallEnd(
+            has_raised,
+            is_abandoned,
+            sorted(self._locked),
+            shared,
+            imports,
+            self._began,
+            list(map(os.fsencode, searched)),
+        )
         self._locked, self._shared_folders, self._searched = set(), {}, set()
-        if fault := self._request("finish", tuple(end))[1]:
+        _, fault, self.stamps = self._request("finish", tuple(end))
+        if fault:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
             raise errors.get(fault[0], ForeignFileError)(f"{NEEDS_HOME}, since it {fault[1]}") from None

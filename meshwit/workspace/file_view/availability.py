@@ -24,6 +24,8 @@ LOCAL_PATHS: Final = "paths.local"
 """The capability of a peer that runs a job with local paths only if its device has them."""
 LIVE_PATHS: Final = "paths.live"
 """The capability of a peer whose views send live files, and that applies those of other peers."""
+MAP_FILES: Final = "maps.files"
+"""The capability of a peer that can lead a named map with a view, or with a folder that was sent ahead."""
 SWITCH_VARIABLE: Final = "MESHWIT_FILE_VIEW"
 """`off` for a peer makes its device use copies; for a command, its job."""
 RECALL_VARIABLE: Final = "MESHWIT_FILE_VIEW_RECALL"
@@ -79,7 +81,7 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 
 def view_capabilities() -> dict[str, object]:
     """Those of this device. The first call takes some hundredths of a second."""
-    portable: dict[str, object] = {LOCAL_PATHS: True, LIVE_PATHS: True, ATTACHED_PROGRAMS: True}
+    portable: dict[str, object] = {LOCAL_PATHS: True, LIVE_PATHS: True, MAP_FILES: True, ATTACHED_PROGRAMS: True}
     if SYSTEM.name != "linux":
         return portable
     obstacle, why_unguarded = _launching.probe_views() if is_wanted(os.environ) else (TURNED_OFF, "")

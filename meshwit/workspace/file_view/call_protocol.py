@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.workspace.file_view.availability import CallerView, ViewAccess
+from meshwit.workspace.path_stamps import CallInput
 
 CHANNEL_VARIABLE: Final = "MESHWIT_VIEW_CHANNEL"
 """Two descriptors: a socket to the server, and a byte that it sets when the running call needs validation."""
@@ -19,6 +20,8 @@ class ViewedPython(msgspec.Struct, frozen=True):
         device: the caller's.
         is_training: its calls start ranks, which publish their files as they close them.
         blobs, scratch, pool_folder: the folders that it shares with its peer.
+        is_home: this is the caller's device, whose view only serves to observe the calls of a named map.
+        traces_inputs, trace: see `CallerContext`.
     """
 
     device: str
@@ -31,6 +34,9 @@ class ViewedPython(msgspec.Struct, frozen=True):
     scratch: str
     pool_folder: str = ""
     live_paths: tuple[bytes, ...] = ()
+    is_home: bool = False
+    traces_inputs: bool = False
+    trace: bytes = b""
 
 
 class CallEnd(NamedTuple):
@@ -43,6 +49,7 @@ class CallEnd(NamedTuple):
         shared_folders: see `TaskObservations`; each with the number of lookups that making it takes.
         import_folders: those of its module path that only imports have listed.
         began: by the monotonic clock, which all processes share.
+        searched: the folders that Python code has listed other than to import.
     """
 
     has_raised: bool
@@ -51,3 +58,16 @@ class CallEnd(NamedTuple):
     shared_folders: dict[bytes, int]
     import_folders: list[str]
     began: float
+    searched: list[bytes]
+
+
+class CallStamps(msgspec.Struct):
+    """What a call of a named map has read and written, by absolute paths.
+
+    Attributes:
+        statuses: the stamps of the size and time of each file that it has read.
+    """
+
+    inputs: list[CallInput] = []
+    outputs: list[CallInput] = []
+    statuses: dict[bytes, str] = {}

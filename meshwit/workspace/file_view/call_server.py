@@ -6,7 +6,8 @@ to obey `pycall.worker.viewed_calls`:
 
     ("begin", folder, job)                              -> ("begun",)
     ("live", whether)                                   -> ("switched",)
-    ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault, or None)
+    ("list-read",)                                      -> ("read", the files that the call has read so far)
+    ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault or None, CallStamps)
 """
 
 from __future__ import annotations
@@ -37,18 +38,24 @@ from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
 from meshwit.workspace.entries import ContentPacker, Entries
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
+from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
+from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
+from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
 from meshwit.workspace.paths import display_path
+from meshwit.workspace.viewed_stamps import ViewedStamps
 
 _blob_store = lazy_module("meshwit.files.blob_store")
 
 REPORTED_CALLS: Final = 2
+TRACED_CALLS: Final = 4
+"""What later calls of a process use is mostly their own data, which is sent ahead only if their items name it."""
 _MODULES: Final = b"/.meshwit-worker"
 """Holds this device's meshwit, which the worker process must share with its pool."""
 
@@ -62,17 +69,22 @@ class _CallServer:
         profile = self._link.ask(DescribeCaller()).caller
         assert profile is not None
         self._roots = profile.roots
-        self.paths = _list_paths(python)._replace(generated=profile.account_files)
+        if python.is_home:
+            self.paths = _list_home_paths(python, profile.roots)
+        else:
+            self.paths = _list_paths(python)._replace(generated=profile.account_files)
         shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
         shape = shape._replace(libraries=find_libraries(caller.folder, profile.roots))
         shape = shape._replace(has_live_paths=bool(python.live_paths))
-        source = RemoteFiles(python.device, self._link)
+        source = self._source = _choose_source(python, self._link)
+        self._stamps = ViewedStamps(source, profile.roots or NO_ROOTS) if python.traces_inputs else None
+        self._stamped = b""
         publish = self._publish if python.is_training else None
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
         if self.view.live:
             live = LivePaths(python.live_paths)
             self.view.live.route = LiveRoute(live, self._store, partial(self._link.send_live, live, worker))
-        if not python.is_training:
+        if not (python.is_training or python.is_home):
             self.view.guard_local_services(self._link.ask)
             self.view.guard_shared_memory()
         self.view.on_use = self._raise_flag
@@ -92,8 +104,10 @@ class _CallServer:
             case ("live", bool(is_live)):
                 self.view.set_live(is_live=is_live)
                 return ("switched",)
+            case ("list-read",):
+                return "read", self.view.list_read()
         fault = self._finish(CallEnd(*message[1]))
-        return "finished", fault and (int(fault.kind), fault.detail)
+        return "finished", fault and (int(fault.kind), fault.detail), self._stamped
 
     def _finish(self, end: CallEnd) -> ViewFault | None:
         if self.view.live:
@@ -102,6 +116,8 @@ class _CallServer:
         outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
         changes, observed = outcome.changes, outcome.observations
         self._calls += 1
+        if isinstance(self._source, TracedFiles):
+            self._source.is_tracing = self._calls < TRACED_CALLS
         if self._calls <= REPORTED_CALLS:
             send_quietly(self._link, ReportReads(outcome.read_blocks))
         if observed.fault:
@@ -114,6 +130,8 @@ class _CallServer:
         observed.shared_folders += [
             path for path, lookups in end.shared_folders.items() if outcome.lookups_before_mkdir.get(path, 0) <= lookups
         ]
+        if self._stamps is not None:
+            self._stamped = msgspec.msgpack.encode(self._stamps.describe(outcome, end.searched))
         locked = [path for path in end.locked if path in observed.paths]  # and so not the device's own
         # `tempfile` names its files in this way.
         lock_names = (path for path in outcome.transient if not os.path.basename(path).startswith(b"tmp"))
@@ -138,6 +156,18 @@ class _CallServer:
             self._link.ask(CommitChanges(changes, TaskObservations(), self._worker, is_live=True))
 
 
+def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:
+    if not python.is_home:
+        return RemoteFiles(python.device, link)
+    return TracedFiles(python.trace) if python.trace else CallerFiles()
+
+
+def _list_home_paths(python: ViewedPython, roots: PathRoots | None) -> DevicePaths:
+    """Libraries load faster from the disk itself. They need to be observed only to be sent ahead."""
+    libraries = () if python.trace else find_libraries(python.caller.folder, roots)
+    return _list_paths(python).including(path for path in libraries if os.path.isdir(path) and not os.path.islink(path))
+
+
 def _list_paths(python: ViewedPython) -> DevicePaths:
     own = map(os.fsencode, (python.blobs, python.scratch, python.pool_folder))
     user = python.caller.user
@@ -145,7 +175,7 @@ def _list_paths(python: ViewedPython) -> DevicePaths:
     if python.is_training:  # it cannot move to the caller's device for a credential, so it gets this device's
         sources |= {path: locate_own_store(name) for path, name in list_stores(python.variables, user).items()}
     sources |= map_local_paths(python.local_paths, python.variables, user)
-    return list_device_paths(user, is_home=False).including(own).replacing(sources)
+    return list_device_paths(user, is_home=python.is_home).including(own).replacing(sources)
 
 
 def _serve(python: ViewedPython, worker: int, lifeline: str, sockets: list[socket.socket], flag: int) -> None:

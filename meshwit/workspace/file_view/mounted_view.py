@@ -81,7 +81,7 @@ class TaskOutcome(NamedTuple):
         patched: the caller's files into which it has written, other than by replacing or appending.
         transient: the names of data that it has made in the caller's folders and removed again, as with a lock.
         lookups_before_mkdir: for each folder that it has made. More than making it takes means that it tested the name.
-        has_open_data: see `TaskRecord`.
+        has_open_data, inherited: see `TaskRecord`.
     """
 
     changes: Entries
@@ -91,6 +91,7 @@ class TaskOutcome(NamedTuple):
     transient: list[bytes]
     lookups_before_mkdir: dict[bytes, int]
     has_open_data: bool
+    inherited: set[bytes]
 
 
 def find_exempt(folder: bytes) -> bytes:
@@ -307,6 +308,12 @@ class MountedView:
         """Note that the running attempt does not count."""
         self._layer.record.fail(fault)
 
+    def list_read(self) -> list[bytes]:
+        """Return the files that the task has read so far."""
+        with self._lock:
+            observed = self._layer.record.observed
+            return list(filter(observed.was_read, observed.paths))
+
     def take_trace(self) -> InputTrace | None:
         """What the task has used, if the view traces that. Call it before `finish`."""
         with self._lock:
@@ -356,6 +363,7 @@ class MountedView:
             transient=[path for path in record.transient if not record.observed.is_live(path)],
             lookups_before_mkdir=record.lookups_before_mkdir,
             has_open_data=record.has_open_data,
+            inherited=record.list_inherited(),
         )
 
     def _collect(self, packer: ContentPacker, still_written: list[ViewNode]) -> Entries:
@@ -397,6 +405,7 @@ class MountedView:
             is_loaded = is_shared_library(node.name) or (node.mode & 0o111 and b"/bin/" in node.origin)
             if not (is_loaded or node.content or node.is_software) and node.status:
                 self._layer.record.depend(node.origin, node.status, Dependence.CONTENT)
+                self._layer.record.still_open.add(node.origin)
                 self._layer.record.has_open_data |= kinds.is_data(node.origin)
 
     @property

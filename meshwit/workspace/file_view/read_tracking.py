@@ -55,6 +55,7 @@ class TaskRecord:
         began_ns: by this device's clock.
         roots: see `CallerProfile`.
         has_open_data: it began with data that an earlier task had opened, and reads that without looking it up.
+        still_open: all files that it found open.
         patched, transient, lookups_before_mkdir: see `TaskOutcome`.
     """
 
@@ -70,6 +71,7 @@ class TaskRecord:
         self.observed, self.is_live, self.began_ns = TaskObservations(folder), is_live, time.time_ns()
         self._source, self._importers, self._on_use = source, importers, on_use
         self.patched: set[bytes] = set()
+        self.still_open: set[bytes] = set()
         self.transient: list[bytes] = []
         self.lookups_before_mkdir: dict[bytes, int] = {}
         self._possible_imports: dict[int, set[bytes]] = {}
@@ -208,6 +210,10 @@ class TaskRecord:
         """Call it when the task has ended."""
         for thread in list(self._possible_imports):
             self.note_open(b"", thread)
+
+    def list_inherited(self) -> set[bytes]:
+        """Return the files that the task found open, and has not looked up itself."""
+        return self.still_open - self._lookups.keys()
 
     def has_listed_whole(self, folder: bytes) -> bool:
         """Whether a program is going through all entries of a folder, rather than looking for one."""

@@ -40,6 +40,13 @@ _SECRET_BYTES: Final = 32
 _queries: Final = msgspec.msgpack.Decoder(FolderQuery | CallQuery)
 
 
+async def is_only_at(job: RunningJob, step: int, peer: PeerId, item: int) -> bool:
+    """Return whether a peer's result for an item will count, and no second copy has started."""
+    if isinstance(job.leader, LeaderProxy):
+        return await job.leader.is_only_at(step, peer, item)
+    return job.leader.is_only_at(step, peer, item)
+
+
 class FolderService:
     """Both ends, for one peer."""
 
@@ -123,18 +130,13 @@ class FolderService:
         if isinstance(query, Commit):
             if (blobs := stored_contents(query.entries)) and (failure := await self._fetch(blobs, [peer])):
                 return FolderAnswer(refusal=failure)
-            if request.item is None or not await self._is_only_at(job, request.step, peer, request.item):
+            if request.item is None or not await is_only_at(job, request.step, peer, request.item):
                 return FolderAnswer(refusal="the call has also started elsewhere")
         if job not in self._folders:
             self._folders[job] = ServedFolder(
                 Path(job.calling.folder), self._store, job.calling.environment, job.id, job.calling.name
             )
         return await asyncio.to_thread(self._folders[job].answer, query)
-
-    async def _is_only_at(self, job: RunningJob, step: int, peer: PeerId, item: int) -> bool:
-        if isinstance(job.leader, LeaderProxy):
-            return await job.leader.is_only_at(step, peer, item)
-        return job.leader.is_only_at(step, peer, item)
 
     # --- at the worker -----------------------------------------------------------------------------------------
 

@@ -19,6 +19,7 @@ import msgspec
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.model.ids import PeerId
+from meshwit.peer.jobs.caller_access.folder_service import is_only_at
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
@@ -145,7 +146,7 @@ class ServedViews:
             if isinstance(query, CommitChanges) and query.is_live and query.observations.live:
                 return await self._commit_live(peer, request.item, job, served, query)
             if isinstance(query, CommitChanges):
-                return await self._commit(peer, request.item, job, served, query)
+                return await self._commit(peer, request, job, served, query)
             if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
             answer = await asyncio.to_thread(served.answer, peer, query)
@@ -205,21 +206,27 @@ class ServedViews:
         return ViewAnswer()
 
     async def _commit(
-        self, peer: PeerId, item: int | None, job: RunningJob, served: _ServedJob, query: CommitChanges
+        self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, query: CommitChanges
     ) -> ViewAnswer:
-        if not (isinstance(stream := job.leader, StreamLeader) and job.calling):
+        if job.calling is None:
             raise ValueError("only Python calls commit their own changes")
+        item, stream = request.item, job.leader if isinstance(job.leader, StreamLeader) else None
+        if stream is not None:
+            has_home = stream.has_home
+        else:
+            has_home = served.stand_in is None and self._worker.host.find(self._me, request.step) is not None
         if query.changes:
-            stream.forbid_duplicates()
+            if stream is not None:
+                stream.forbid_duplicates()
             if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
                 raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
-            if item is None or not stream.runs_only_at(peer, item):
+            if item is None or not await is_only_at(job, request.step, peer, item):
                 raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
-            if query.has_raised and not stream.conclude(peer, item):
+            if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
         served.commits = served.commits or CallCommits(
             served.folder, served.roots, self._store, job.id, job.calling.name
         )
         device = worker.name if (worker := self._leader.workers.get(peer)) else ""
-        await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=stream.has_home)
+        await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=has_home)
         return ViewAnswer()

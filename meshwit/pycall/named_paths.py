@@ -1,0 +1,87 @@
+"""Finds the existing files and folders that the items of a map, or its function, name."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import itertools
+import os
+from collections.abc import Iterable, Iterator
+from functools import partial
+from pathlib import PurePath
+from types import CodeType, FunctionType
+from typing import Final
+
+from meshwit.pycall.pickling.used_names import names_in
+
+PATH_CHARS_MAX: Final = 1024
+_DEPTH_MAX: Final = 4
+_MISSES_MAX: Final = 32
+"""A collection whose first values name nothing is data. Searching all of it would cost a system call per string."""
+
+
+def find_paths(value: object, depth: int = _DEPTH_MAX) -> list[str]:
+    """Return the paths in a value and its collections, as they are spelled."""
+    if isinstance(value, str | PurePath):
+        return [str(value)] if _is_path(str(value)) else []
+    found: list[str] = []
+    for position, part in enumerate(_list_parts(value) if depth else ()):
+        if position >= _MISSES_MAX and not found:
+            break
+        found += find_paths(part, depth - 1)
+    return found
+
+
+def find_function_paths(function: object) -> list[str]:
+    """Return the paths among the constants and variables of a function, and of those in its module that it calls."""
+    found, seen, waiting = [], set(), [function]
+    for value in waiting:
+        if isinstance(value, partial):
+            waiting += [value.func, *value.args, *value.keywords.values()]
+        elif isinstance(value, CodeType):
+            waiting += value.co_consts
+        elif isinstance(inner := _unwrap(value), FunctionType) and inner not in seen:
+            seen.add(inner)
+            waiting += _list_used(inner)
+        else:
+            found += find_paths(value, depth=0)
+    return found
+
+
+def list_spellings(path: str, folder: str) -> set[bytes]:
+    """Return the names that observations can have for a path: with its links, and with those resolved."""
+    names = (name.removeprefix(os.path.join(folder, "")) for name in (os.path.abspath(path), os.path.realpath(path)))
+    return {os.fsencode(name.replace(os.sep, "/")) for name in names}
+
+
+def _is_path(name: str) -> bool:
+    """A string such as "." or "/" would name everything, and is more often a separator."""
+    if len(name) > PATH_CHARS_MAX or not os.path.exists(name):
+        return False
+    return not os.path.join(os.getcwd(), "").startswith(os.path.join(os.path.realpath(name), ""))
+
+
+def _list_parts(value: object) -> Iterable[object]:
+    if isinstance(value, dict):
+        return value.values()
+    if isinstance(value, tuple | list | set | frozenset):
+        return value
+    if dataclasses.is_dataclass(value):
+        return (getattr(value, field.name, None) for field in dataclasses.fields(value))
+    return ()
+
+
+def _unwrap(value: object) -> object:
+    """Return the function behind a decorator such as `functools.cache`."""
+    return getattr(value, "__dict__", {}).get("__wrapped__", value) if callable(value) else value
+
+
+def _list_used(function: FunctionType) -> Iterator[object]:
+    yield function.__code__
+    for cell in function.__closure__ or ():
+        with contextlib.suppress(ValueError):  # it is empty
+            yield cell.cell_contents
+    named = map(function.__globals__.get, names_in(function.__code__))
+    for value in itertools.chain(named, function.__defaults__ or (), (function.__kwdefaults__ or {}).values()):
+        if not callable(value) or getattr(value, "__module__", None) == function.__module__:
+            yield value
