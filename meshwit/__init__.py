@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from meshwit.client.executor.executor import Executor, map
     from meshwit.client.executor.map_results import MapItems
     from meshwit.client.executor.named_maps import MapJob, fetch, fetch_items
+    from meshwit.client.executor.pool import Pool
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
@@ -38,6 +39,7 @@ sys.meta_path.append(ReleasedNameFinder())
 
 _HOMES = {
     "Executor": "meshwit.client.executor.executor",
+    "Pool": "meshwit.client.executor.pool",
     "TaskError": "meshwit.client.task_errors",
     "map": "meshwit.client.executor.executor",
     "MapJob": "meshwit.client.executor.named_maps",
@@ -81,6 +83,7 @@ __all__ = [
     "ParameterError",
     "PeerError",
     "PeerView",
+    "Pool",
     "Program",
     "ScriptError",
     "Session",

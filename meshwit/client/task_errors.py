@@ -11,6 +11,7 @@ from meshwit.lazy import lazy_module
 from meshwit.outcome import TaskFault
 
 process_died = lazy_module("meshwit.client.process_died")
+TRACEBACK_NOTE: Final = "where it ran:\n"
 _UNDEFINED: Final = re.compile(r"name '(\w+)' is not defined")
 _NO_ATTRIBUTE: Final = re.compile(r"'(\w+)' object has no attribute '(\w+)'")
 _FRAME: Final = re.compile(r'  File "(.+)", line (\d+)')
@@ -65,7 +66,7 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
         )
     if name := _added_attribute(reason):
         reason.add_note(f"the program has added `{name}`, which tasks do not repeat: do that in an `initializer`")
-    reason.add_note(f"where it ran:\n{_add_source_lines(lines)}")
+    reason.add_note(TRACEBACK_NOTE + _add_source_lines(lines))
     return reason
 
 

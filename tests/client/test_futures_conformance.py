@@ -1,4 +1,4 @@
-"""The executor passes CPython's own tests of executors."""
+"""`Executor` and `Pool` pass CPython's own tests of the classes that they replace."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ import pytest
 
 pytestmark = pytest.mark.only_in("lowest")
 
-SCRIPT = Path(__file__).with_name("futures_conformance.py")
-TESTS_MIN = 30
+FOLDER = Path(__file__).parent
 
 
 def interpreter() -> str:
@@ -30,16 +29,17 @@ def interpreter() -> str:
     pytest.skip(f"no Python {version} here has its own tests; Debian has them in libpython{version}-testsuite")
 
 
-def test_standard_library_suite_passes(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("script", "tests_min"), [("futures_conformance.py", 30), ("pool_conformance.py", 29)])
+def test_standard_library_suite_passes(tmp_path: Path, script: str, tests_min: int) -> None:
     variables = {
         "PYTHONPATH": os.pathsep.join(
-            [str(SCRIPT.parents[2]), *(each for each in sys.path if "site-packages" in each)]
+            [str(FOLDER.parents[1]), *(each for each in sys.path if "site-packages" in each)]
         ),
         "MESHWIT_HOME": str(tmp_path / "home"),
         "XDG_CACHE_HOME": str(tmp_path / "cache"),
     }
     done = subprocess.run(
-        [interpreter(), "-W", "ignore", str(SCRIPT)],
+        [interpreter(), "-W", "ignore", str(FOLDER / script)],
         env=os.environ | variables,
         cwd=tmp_path,
         capture_output=True,
@@ -48,4 +48,4 @@ def test_standard_library_suite_passes(tmp_path: Path) -> None:
     )
     assert done.returncode == 0, done.stderr[-4000:]
     ran = re.search(r"Ran (\d+) tests", done.stderr)
-    assert ran is not None and int(ran[1]) >= TESTS_MIN
+    assert ran is not None and int(ran[1]) >= tests_min
