@@ -188,6 +188,7 @@ def test_without_views_runs_work_in_place(both):
     process = both.start(f"MESHWIT_FILE_VIEW=off meshwit each --live log 'echo {{}} > log; {WAIT}' ::: a")
     await_content(both, process, "log", b"a\n")
     assert "has live files" in release(both, process).stderr
+    assert "no file view" in both(f"MESHWIT_FILE_VIEW=off meshwit exec {AWAY} --live log true", 255).stderr
 
 
 def test_runs_with_live_files_are_not_restored(both):

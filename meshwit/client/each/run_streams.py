@@ -169,6 +169,8 @@ class RunStreams:
         self.has_home = peer is None or self._may_run_here(offered)
         self.folder.is_unrestricted = self.has_home and placement.requires.strip() in ("", "mine")
         self.folder.view = None if is_in_task() else choose_terms(placement.requires, members, placement.program)
+        if placement.has_live_paths and not (self.folder.view or self.has_home):
+            raise ValueError("this job has no file view, so it can have live files only if it runs on this device")
         self._for_live = require_live_paths(self.folder.view, offered) if peer and placement.has_live_paths else ""
         self.home_obstacle = str(offered.get(OBSTACLE, ""))
         self._has_clusters = peer is not None and bool(cluster_nodes.cluster_nodes(peer.folder))

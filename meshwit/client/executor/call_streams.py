@@ -500,6 +500,8 @@ class CallStreams:
             calling = msgspec.structs.replace(calling, live_paths=self.live_paths)
             offered = next(member.capabilities for member in self._peer.peers() if member.me)
             for_live = require_live_paths(calling.view.terms if calling.view else None, offered)
+            if calling.view is None and not self.is_used:
+                _log.warning("these calls have live files but no file view, so they run only on this device")
         parts = needs.requires, form.needs, taken.requirement, require_local_paths(self.local_paths), for_live
         requires = " and ".join(f"({part})" for part in parts if part)
         asked = OpenStream(
