@@ -30,6 +30,7 @@ from meshwit.gossip.shared_state import loses_datagrams
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.peer.bulletin.bulletin_service import BulletinService
+from meshwit.peer.cache.scratch_sweep import sweep_scratch
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.peer_options import UpOptions
 from meshwit.peer.control.views import DeviceLimits, PeerView
@@ -292,6 +293,7 @@ class PeerComponents:
         of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run(), self.bulletin.run()
         for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.undelivered > 0)):
             self.spawn(work)
+        self.spawn(sweep_scratch(jobs.engine.scratch.path, lambda: self.jobs.is_busy))
 
     def _send_to_directory(self, peer: PeerId, datagram: bytes) -> bool:
         """Use the link where datagrams may not pass, unless the peer is too old to read them there."""

@@ -155,7 +155,7 @@ class JobEngine:
         self.mesh: JobMesh = mesh or NoMesh()
         self.blobs = BlobStore(settings.blobs or user_folder(), settings.journal and settings.journal / PROMISED_FOLDER)
         self.codec = registry.codec(self.blobs.wire_type())
-        self._scratch = ProcessDirectory(scratch_root())
+        self.scratch = ProcessDirectory(scratch_root())
         self._packages = {name: found for name, found in registry.packages.items() if name != meshwit.__name__}
         self._pool_options: dict[str, Any] = {
             "codec": self.codec,
@@ -171,7 +171,7 @@ class JobEngine:
         return {
             "blobs": str(self.blobs.folder),
             "roots": [str(root) for root in self.settings.roots],
-            "scratch": str(self._scratch.path),
+            "scratch": str(self.scratch.path),
             "tags": {tag: owner for tag, owner in tags.items() if owner},
             "packages": msgspec.to_builtins(self._packages),
             "meshwit": meshwit.__version__,
@@ -179,7 +179,7 @@ class JobEngine:
 
     async def __aenter__(self) -> JobEngine:
         async with AsyncExitStack() as stack:  # closes what was started if the entry fails half-way
-            stack.callback(self._scratch.remove)
+            stack.callback(self.scratch.remove)
             await self._enter(stack)
             self._stack = stack.pop_all()
         return self

@@ -9,6 +9,7 @@ import signal
 import sys
 import time
 from collections.abc import Iterable
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -43,6 +44,12 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "afs", "ceph", "lustre", "gpfs", "beegfs", "panfs", "glusterfs", "sshfs"}
 )
 _M_ARENA_MAX: Final = -8
+
+
+@cache
+def _load_libc() -> ctypes.CDLL:
+    """Each `CDLL` makes a class, which only a full garbage collection frees."""
+    return ctypes.CDLL(None)
 
 
 class Linux(posix.Posix):
@@ -129,11 +136,11 @@ class Linux(posix.Posix):
 
     def use_one_arena(self) -> None:
         with contextlib.suppress(OSError, AttributeError):
-            ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
+            _load_libc().mallopt(_M_ARENA_MAX, 1)
 
     def trim_heap(self) -> None:
         with contextlib.suppress(OSError, AttributeError):
-            ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+            _load_libc().malloc_trim(ctypes.c_size_t(0))
 
     def is_in_memory(self, folder: Path) -> bool:
         return _file_system(folder) in ("tmpfs", "ramfs")

@@ -40,10 +40,15 @@ class _WrittenName(msgspec.Struct, frozen=True, array_like=True):
 
 def make_private_folder(parent: Path) -> Path:
     """A folder for one process's copy or view. Removes those of processes that have ended. Raises OSError."""
+    remove_abandoned_folders(parent)
+    return Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
+
+
+def remove_abandoned_folders(parent: Path) -> None:
+    """Remove the private folders of processes that have ended, unless a job may still ask for their files."""
     for other in parent.glob("workspace-*-*"):
         if not (SYSTEM.process_exists(int(other.name.split("-")[1])) or _has_recent_attempt(other)):
             remove_tree(other)
-    return Path(tempfile.mkdtemp(prefix=f"workspace-{os.getpid()}-", dir=parent)).resolve()
 
 
 class WrittenNames:

@@ -8,6 +8,8 @@ import weakref
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import pytest
+
 from meshwit.model.ids import PeerId, peer_id
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import Submission
@@ -190,14 +192,15 @@ def test_latest_blob_producers_are_remembered(monkeypatch):
     assert known.of_all([("3", 1), ("9", 1), ("2", 1), ("0", 1)]) == ["b", "a"]
 
 
-def test_idle_peer_collects_large_garbage(monkeypatch):
+@pytest.mark.parametrize(("count", "size"), [(1, 12 * memory_release.GROWN_BYTES), (50_000, 2)])
+def test_idle_peer_collects_garbage(monkeypatch, count, size):
     class Ring(list):
         pass
 
     async def main():
         watching = asyncio.create_task(memory_release.release_memory(lambda: False))
         await asyncio.sleep(0)
-        ring = Ring([b"x" * 12 * memory_release.GROWN_BYTES])
+        ring = Ring(b"x" * size for _ in range(count))
         ring.append(ring)
         gc.collect()  # now it is old, and waits for a full search
         freed = asyncio.Event()
@@ -206,5 +209,6 @@ def test_idle_peer_collects_large_garbage(monkeypatch):
         await asyncio.wait_for(freed.wait(), 30)
         watching.cancel()
 
+    gc.collect()
     monkeypatch.setattr(memory_release, "CHECK_S", 0.05)
     asyncio.run(main())

@@ -12,6 +12,7 @@ from typing import Final
 
 import psutil
 
+from meshwit.lang.garbage_watch import GarbageWatch
 from meshwit.peer.timers.ticks import next_tick
 from meshwit.system import SYSTEM
 
@@ -23,7 +24,7 @@ TRIMS: Final = 6
 
 async def release_memory(is_busy: Callable[[], bool]) -> None:
     """Collect cycles and trim the heap whenever the peer has grown and is idle. Runs until cancelled."""
-    process = psutil.Process()
+    process, garbage = psutil.Process(), GarbageWatch()
     before, left = process.memory_info().rss, 0
     while True:
         await next_tick(CHECK_S)
@@ -36,3 +37,5 @@ async def release_memory(is_busy: Callable[[], bool]) -> None:
             gc.collect()
             await asyncio.to_thread(SYSTEM.trim_heap)
             before = process.memory_info().rss
+        elif garbage.collect_if_grown():
+            await asyncio.to_thread(SYSTEM.trim_heap)

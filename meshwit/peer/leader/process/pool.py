@@ -27,6 +27,7 @@ import psutil
 
 import meshwit
 from meshwit.codec import Codec, CodecError, EncodedValue
+from meshwit.lang.garbage_watch import GarbageWatch
 from meshwit.lang.value_sizes import is_large
 from meshwit.outcome import Outcome
 from meshwit.peer.exec import process_start
@@ -255,6 +256,8 @@ class ScriptProcesses(ScriptHost):
         elif process.is_spent:
             process.kill()
             self.choose()  # warm for the next job
+        else:
+            process.request(lambda _: None, _collect_garbage)
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._idle_timer = asyncio.get_running_loop().call_later(IDLE_S, self._end_unused)
@@ -268,6 +271,8 @@ class ScriptProcesses(ScriptHost):
 
 
 # --- in the script process ---------------------------------------------------------------------------------------
+
+_garbage: Final = GarbageWatch()
 
 
 def pack_outcome(runtime: ScriptRuntime, key: int, outcome: Outcome) -> PackedOutcome:
@@ -292,6 +297,11 @@ def _compute_outcome(
 
 def _convert(runtime: ScriptRuntime, key: int, function: Callable[[Outcome, Codec], Any]) -> Any:
     return function(runtime.objects[key], runtime.codec)
+
+
+def _collect_garbage(_: ScriptRuntime) -> None:
+    if _garbage.collect_if_grown():
+        SYSTEM.trim_heap()
 
 
 def _drop(runtime: ScriptRuntime, key: int) -> None:
