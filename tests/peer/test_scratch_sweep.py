@@ -11,7 +11,7 @@ from meshwit.peer.cache import scratch_sweep
 WORKER = """
 import pathlib, zipfile
 from meshwit.files.blob_store import BlobStore
-from meshwit.pycall.worker.unpacked_modules import unpack_modules
+from meshwit.files.unpacked_modules import unpack_modules
 from meshwit.workspace.interrupted_runs import make_private_folder
 
 store, scratch = BlobStore(pathlib.Path("blobs")), pathlib.Path("scratch")

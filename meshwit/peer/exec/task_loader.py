@@ -45,7 +45,7 @@ from meshwit.pycall.worker.import_effects import ImportEffects
 from meshwit.pycall.worker.loaded_code import LoadedCode
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
-from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpack_modules
+from meshwit.files.unpacked_modules import ABOVE, MODULES, unpack_modules
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
 

@@ -39,7 +39,7 @@ from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.running_task import RunningTask
-from meshwit.pycall.worker.unpacked_modules import ABOVE
+from meshwit.files.unpacked_modules import ABOVE
 from meshwit.system.network_mounts import list_network_mounts
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ ASKED = """
 import glob, os, pickle, sys, tempfile
 from pathlib import Path
 from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
-from meshwit.pycall.worker.unpacked_modules import ABOVE
+from meshwit.files.unpacked_modules import ABOVE
 
 scratch = Path(sys.argv[1])
 (scratch / "work" / ABOVE).mkdir(parents=True)
