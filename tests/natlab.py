@@ -150,7 +150,9 @@ class Natlab:
 
     def limit(self, site: str, mbit: float, queue_ms: int = 200) -> None:
         """Limit a site's uplink."""
-        shape = f"tc qdisc replace dev wan root tbf rate {mbit}mbit burst 32kb latency {queue_ms}ms"
+        # The bucket holds 2 ms of traffic. Below 64 kB, the kernel splits packets at the cost of the sender's core.
+        burst_kb = max(32, int(mbit / 4))
+        shape = f"tc qdisc replace dev wan root tbf rate {mbit}mbit burst {burst_kb}kb latency {queue_ms}ms"
         self.routers[site].run(shape.split())
 
     def delay(self, site: str, ms: int) -> None:

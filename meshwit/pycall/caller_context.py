@@ -111,6 +111,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """Another device leads its map, and serves a stand-in for its folder. Even that device's own calls are remote."""
     trace: bytes = b""
     """The file in which the first calls on its device list the paths that they use, if those are to be sent ahead."""
+    loaded_files: bytes = b""
+    """Only for the peer that serves its `view`; see `caller_state.loaded_files`."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
@@ -119,7 +121,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
 
     def in_view(self) -> CallerContext:
         """The context for a device of the same owner that runs the caller's own Python in a view."""
-        return msgspec.structs.replace(self, environment=select_shared(self.environment), authkey=b"")
+        return msgspec.structs.replace(self, environment=select_shared(self.environment), authkey=b"", loaded_files=b"")
 
     def for_other_devices(self, *, same_person: bool) -> CallerContext:
         """The context for other devices. Environment variables may hold passwords, so only same-owner devices get
@@ -133,6 +135,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
             sources={},
             removed={},
             authkey=b"",
+            loaded_files=b"",
             python=self.python if same_person else None,
             view=self.view if same_person else None,
             local_paths=self.local_paths if same_person else (),

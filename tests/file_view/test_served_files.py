@@ -146,6 +146,6 @@ def test_shared_reads_are_offered_once_per_device(tmp_path):
         (tmp_path / name).write_text(name)
     advisor = PrefetchAdvisor(ExportedFiles(os.fsencode(tmp_path), {"HOME": str(tmp_path)}, []), b"")
     for own in ("first", "second"):
-        advisor.note_task(ask_for(tmp_path / name).file for name in ("model", ".netrc", own))
+        advisor.note_task([ask_for(tmp_path / name).file for name in ("model", ".netrc", own)])
     assert advisor.suggest_shared("den") == [ask_for(tmp_path / "model").file]
     assert advisor.suggest_shared("den") == []

@@ -42,6 +42,7 @@ from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import plain_value, with_own_arrays
 from meshwit.pycall.buffer_bundles import BufferBundles
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.pycall.caller_state.loaded_files import pack_loaded_files
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.state_capture import (
@@ -485,6 +486,8 @@ class CallStreams:
             if self.sent_python is not None:
                 python, view = self.sent_python, None
             calling = msgspec.structs.replace(calling, python=python, view=view, local_paths=self.local_paths)
+            if view is not None and len(members) > 1:
+                calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())
         if self._peer is None:
             return session.stream(
                 form.activity,

@@ -179,10 +179,10 @@ class JobServices:
         return access
 
     def _view_service(self) -> Any:
-        device, fetch = self._device, self.blobs.fetch
+        device, mesh = self._device, self._mesh
         if self._views is None:
-            served = _served_views.ServedViews(device, self.leader_service, self.worker_service, self._mesh.is_own)
-            self._views = _view_services.ViewService(self.say, self.worker_service, served, fetch)
+            served = _served_views.ServedViews(device, self.leader_service, self.worker_service, mesh)
+            self._views = _view_services.ViewService(self.say, self.worker_service, served, device, mesh)
         return self._views
 
     def _name_of(self, peer: PeerId) -> str:

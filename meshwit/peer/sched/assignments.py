@@ -111,6 +111,7 @@ class Holder:
         result_at: when its latest result arrived.
         is_starting: since then, it has returned a batch that it could not begin.
         is_on_trial: since then, it has got an item only to measure its speed again.
+        return_s: how long its results take to arrive after their tasks have ended, as with large outputs.
     """
 
     __slots__ = (
@@ -128,6 +129,7 @@ class Holder:
         "rate",
         "reported",
         "result_at",
+        "return_s",
         "running",
         "running_when_frozen",
         "slots",
@@ -148,6 +150,7 @@ class Holder:
         self.free_at: list[float] | None = None
         self.first_given_at, self.last_given_at = float("inf"), now
         self.result_at = _EVER
+        self.return_s = 0.0
         self.is_starting = self.is_on_trial = False
 
     @property

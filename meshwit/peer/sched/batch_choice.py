@@ -67,6 +67,7 @@ class BatchChoice:
         if pending.estimated:
             return self._choose_by_length(holder, free, pace, work, count_max, now)
         items = max(1, int(min(work, count_max, pending.count)))
+        free += holder.return_s
         if not forecast.needed(holder, free + items * pace, now) and (
             items == 1 or not forecast.needed(holder, free + pace, now)
         ):

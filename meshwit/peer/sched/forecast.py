@@ -6,6 +6,7 @@ import heapq
 from collections.abc import Iterable
 from typing import Final
 
+from meshwit.model.outsiders import is_outsider
 from meshwit.peer.sched.assignments import GivenBatch, Holder
 from meshwit.peer.sched.config import LINK_BYTES_PER_S, SchedulerConfig
 from meshwit.peer.sched.pending import Pending
@@ -16,6 +17,8 @@ _PREFETCH_ROUND_TRIPS: Final = 20
 _SMALL_MESH_SLOTS: Final = 16
 _SUM_S: Final = 0.01
 _PASS_S_PER_SLOT: Final = 5e-5
+RETURN_S_MIN: Final = 0.05
+"""A result that is less late than this shows a busy device rather than a transfer."""
 PATIENCE_S: Final = 5.0
 """Time without any result after which idle peers get items although others seem to be quicker."""
 
@@ -87,7 +90,16 @@ class Forecast:
         if not self.rates.measured or not self.pending.count:
             return True
         task_s = self.pace_s(holder) * self.pending.work / self.pending.count
-        return task_s < _PREFETCH * self.config.delay_s + _PREFETCH_ROUND_TRIPS * self.round_trip_s(holder)
+        wait_s = self.round_trip_s(holder) + holder.return_s
+        return task_s < _PREFETCH * self.config.delay_s + _PREFETCH_ROUND_TRIPS * wait_s
+
+    def note_return(self, batch: GivenBatch | None, task_s: float, now: float) -> None:
+        """Learn from the result of a single task how long results travel. A first one also includes start-up."""
+        if batch is None or not batch.started or len(batch.items) > 1 or is_outsider(batch.owner.peer):
+            return
+        if (holder := batch.owner).rate.whole.count >= holder.slots:
+            late_s = now - batch.since - task_s - self.round_trip_s(holder)
+            holder.return_s = late_s if late_s > RETURN_S_MIN else 0.0
 
     def working(self) -> Iterable[Holder]:
         """Peers that are not frozen and have slots."""
@@ -140,7 +152,7 @@ class Forecast:
         for batch in holder.queue.values():
             end = max(times[0], batch.ready_at) + batch.left_work * pace
             heapq.heapreplace(times, end)
-            ends.append((end, batch))
+            ends.append((end + holder.return_s, batch))
         return ends
 
     def end(self, now: float) -> float:
@@ -181,8 +193,8 @@ class Forecast:
             if other is holder:
                 continue
             task_s = mean * self.pace_s(other)
-            for time in self.free_at(other, now):
-                if time + task_s < end:
+            for free in self.free_at(other, now):
+                if (time := free + other.return_s) + task_s < end:
                     wanted -= int((end - time) / task_s - 1e-9)
             if wanted <= 0:
                 return False

@@ -298,6 +298,8 @@ class GridScheduler:
             return []
         self._note_activity(holder, now)
         effects: list[Effect] = []
+        if len(items) == 1:
+            self._forecast.note_return(self.assignments.run_of(items[0], peer), sum(seconds), now)
         fresh = self._reports.settle(holder, items, ItemState.FINISHED, now, effects)
         if len(fresh) == len(items):
             taken: Sequence[float] = seconds

@@ -103,7 +103,7 @@ class Stragglers:
     def _take_back(self, open_holders: list[Holder], now: float) -> list[Effect]:
         forecast = self._forecast
         takers = open_holders[:_OPENERS_MAX]
-        free = [forecast.free_at(each, now)[0] for each in takers]
+        free = [forecast.free_at(each, now)[0] + each.return_s for each in takers]
         wanted: dict[int, tuple[Holder, list[int]]] = {}
         failures = 0
         for end, batch, items in sorted(self._recallable_items(now), key=lambda late: (-late[0], -late[1].number)):

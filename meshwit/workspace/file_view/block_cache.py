@@ -93,11 +93,12 @@ class BlockCache:
             if self._room < 0:
                 self._evict(len(data))
         for block, start in enumerate(range(0, len(data), BLOCK_BYTES), first):
-            file, content = self._locate(version, block), data[start : start + BLOCK_BYTES]
-            os.makedirs(os.path.dirname(file), exist_ok=True)
+            file, content = self._locate(version, block), memoryview(data)[start : start + BLOCK_BYTES]
+            if not os.path.isdir(folder := os.path.dirname(file)):
+                os.makedirs(folder, exist_ok=True)
             try:
-                with open(part := f"{file}.{os.getpid()}", "wb") as stored:
-                    stored.write(content + zlib.crc32(content).to_bytes(4, "little"))
+                with open(part := f"{file}.{threading.get_native_id()}", "wb") as stored:
+                    stored.writelines((content, zlib.crc32(content).to_bytes(4, "little")))
                 os.replace(part, file)
             except OSError:
                 self._room = 0

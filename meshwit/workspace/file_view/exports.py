@@ -5,16 +5,19 @@ Such a device may already run any code as the caller. The limits keep secrets ou
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import itertools
 import os
 import shlex
 import stat
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+
+import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -27,6 +30,7 @@ from meshwit.workspace.file_view.queries import (
     PRIVATE_LINK,
     ExaminePaths,
     FileBlocks,
+    FolderNames,
     ListNames,
     ReadBlocks,
     ViewAnswer,
@@ -41,6 +45,8 @@ BLOCKS_MAX: Final = 32
 """In one answer."""
 ENTRIES_MAX: Final = 50_000
 """Statuses in one answer, which must stay below the size limit of a message."""
+ADDED_ENTRIES_MAX: Final = 10_000
+"""Statuses that were not asked for. A single folder may take a tenth of them."""
 NAMES_BYTES_MAX: Final = 64 * 10**6
 _OF_SYSTEM: Final = ("/etc/shadow", "/etc/gshadow", "/etc/ssh", "/etc/ssl/private", "/etc/krb5.keytab", "/run/secrets")
 
@@ -66,9 +72,32 @@ class ExportedFiles:
         try:
             if isinstance(query, ExaminePaths):
                 return self._examine(query)
-            return self._list(query) if isinstance(query, ListNames) else self._read_all(query)
+            return self._list(query) if isinstance(query, ListNames) else ViewAnswer(data=self._read(query.file))
         except OSError as reason:
             return ViewAnswer(error=reason.errno or errno.EIO)
+
+    def read_runs(self, runs: Iterable[FileBlocks]) -> Iterator[tuple[FileBlocks, bytes]]:
+        """Yield those runs that can be read. A task that needs another one asks again, and learns why."""
+        room = BLOCKS_MAX * BLOCK_BYTES
+        for run in runs:
+            with contextlib.suppress(ViewFaultError):
+                if room > 0 and (data := self.answer(ReadBlocks(run)).data):
+                    room -= len(data)
+                    yield run, data
+
+    def add_folders(self, answer: ViewAnswer, folders: Iterable[bytes]) -> ViewAnswer:
+        """Add the names and statuses in further folders to an answer, as far as they may be served."""
+        statuses, listed = dict[bytes, FileStatus | int | None](), dict[bytes, FolderNames]()
+        for folder in folders:
+            if len(statuses) > ADDED_ENTRIES_MAX:
+                break
+            with contextlib.suppress(OSError, ViewFaultError):
+                names = self._list(ListNames(folder)).names
+                examined = self._examine(ExaminePaths([], folder, ADDED_ENTRIES_MAX // 10))
+                if names is not None and examined.is_complete:
+                    statuses |= examined.statuses
+                    listed[folder] = names
+        return msgspec.structs.replace(answer, statuses=statuses | answer.statuses, folders=listed)
 
     def is_private(self, path: bytes, *, is_folder: bool = False) -> bool:
         """Whether the contents of a path stay on this device. That it exists is no secret."""
@@ -128,17 +157,6 @@ class ExportedFiles:
                 ViewFaultKind.PRIVATE, f"listed {display_path(query.path)}, which is too large to send"
             )
         return ViewAnswer(names=names)
-
-    def _read_all(self, query: ReadBlocks) -> ViewAnswer:
-        answer, room = ViewAnswer(data=self._read(query.file), other_data=[]), BLOCKS_MAX * BLOCK_BYTES
-        for file in query.others:
-            try:
-                data = self._read(file) if room > 0 else b""
-            except (OSError, ViewFaultError):  # a task that needs it asks again, and learns why
-                data = b""
-            answer.other_data.append(data)
-            room -= len(data)
-        return answer
 
     def _read(self, file: FileBlocks) -> bytes:
         self._check(file.path, is_folder=False)

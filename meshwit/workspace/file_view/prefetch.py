@@ -5,17 +5,20 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import re
 import sys
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.shared_libraries import list_loaded_parts
 from meshwit.workspace.file_view.exports import ExportedFiles
-from meshwit.workspace.file_view.queries import BLOCK_BYTES, FileBlocks, count_blocks
+from meshwit.workspace.file_view.queries import BLOCK_BYTES, FileBlocks, count_blocks, join_path
+from meshwit.workspace.paths import CACHE_FOLDER, is_code, is_shared_library
 
 SIBLINGS_AFTER: Final = 3
 """Once a device has fetched this many small files of one folder and extension, it gets the others."""
@@ -23,6 +26,15 @@ SIBLINGS_MAX: Final = 200
 SIBLING_BYTES_MAX: Final = 2 * BLOCK_BYTES
 SUGGESTED_BLOCKS_MAX: Final = 8192
 """Of one file. Of a larger one, each task may read another part."""
+WHOLE_MODULE_BYTES_MAX: Final = 2 << 20
+"""Of a larger extension module, only what the loader reads is suggested."""
+_PACKAGE: Final = re.compile(rb".*/(?:site|dist)-packages/[^/]+|.*/lib(?:64)?/python3[^/]*")
+"""The top folder of an installed package, or of the standard library."""
+
+
+def _find_package(folder: bytes) -> bytes:
+    found = None if folder.endswith(b"-packages") else _PACKAGE.match(folder)
+    return found[0] if found else b""
 
 
 class PrefetchAdvisor:
@@ -39,10 +51,44 @@ class PrefetchAdvisor:
         self._shared: list[FileBlocks] = []
         self._sent: Counter[object] = Counter()
         self._small: Counter[tuple[object, bytes, bytes]] = Counter()
+        self._packages: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
+        self._sent_packages: Counter[tuple[object, bytes]] = Counter()
         self._libraries: defaultdict[object, set[bytes]] = defaultdict(set)
 
-    def note_task(self, files: Iterable[FileBlocks]) -> None:
+    def note_modules(self, paths: Iterable[bytes]) -> None:
+        """Note files that Python has loaded. Other processes that import the same package will load them too."""
+        resolve = cache(os.path.realpath)
+        with self._lock:
+            for folder, name in map(os.path.split, paths):
+                if package := _find_package(real := resolve(folder)):
+                    self._packages[package][join_path(real, name)] = None
+
+    def suggest_package(self, device: object, folder: bytes) -> tuple[list[bytes], list[FileBlocks]]:
+        """Return the folders and blocks that a device will need once it has entered a folder of a package."""
+        if not (package := _find_package(folder)):
+            return [], []
+        with self._lock:
+            paths = list(self._packages.get(package, ()))
+            sent, self._sent_packages[device, package] = self._sent_packages[device, package], len(paths)
+        # Each process of a device needs the names, whereas they share the blocks.
+        folders = {folder, join_path(folder, CACHE_FOLDER.encode())}
+        for used in set(map(os.path.dirname, paths)):
+            if len(paths) > sent or used.startswith(folder + b"/"):
+                folders.update((used, used.removesuffix(b"/" + CACHE_FOLDER.encode())))
+        return sorted(folders), [file for path in paths[sent:] for file in self._list_module(device, path)]
+
+    def _list_module(self, device: object, path: bytes) -> Iterator[FileBlocks]:
+        status = self._files.describe(path)
+        is_whole = status is not None and status.size <= WHOLE_MODULE_BYTES_MAX
+        if status and is_whole:
+            yield FileBlocks(path, status, list(range(count_blocks(status.size))))
+        if status and is_shared_library(path):
+            loaded = self._list_libraries(path, self._libraries[device])
+            yield from (file for file in loaded if not (is_whole and file.path == path))
+
+    def note_task(self, files: Sequence[FileBlocks]) -> None:
         """Learn from what one task has read. What two tasks have both read, the next will too."""
+        self.note_modules(file.path for file in files if is_code(file.path))
         with self._lock:
             for file in files:
                 earlier = self._read_once.setdefault(file.path, file)
@@ -57,14 +103,20 @@ class PrefetchAdvisor:
             start, self._sent[device] = self._sent[device], len(self._shared)
             return self._shared[start:]
 
-    def suggest_after(self, device: object, file: FileBlocks, data: bytes) -> list[FileBlocks]:
+    def suggest_after(self, device: object, file: FileBlocks) -> list[FileBlocks]:
         """What a device that has asked for these blocks will need next."""
-        if file.blocks[0]:
+        if file.blocks[0] or not self._files.describe(file.path):
             return []
-        if data.startswith(b"\x7fELF"):
-            return list(self._list_libraries(file.path, self._libraries[device]))
+        is_program = file.status.mode & 0o111 or is_shared_library(file.path)
+        if is_program and (libraries := list(self._list_libraries(file.path, self._libraries[device]))):
+            return libraries
         folder, extension = os.path.dirname(file.path), os.path.splitext(file.path)[1]
-        if not extension or file.status.size > SIBLING_BYTES_MAX:
+        if (
+            not extension
+            or is_shared_library(file.path)
+            or file.status.size > SIBLING_BYTES_MAX
+            or file.path in self._packages.get(_find_package(folder), ())
+        ):
             return []
         with self._lock:
             self._small[device, folder, extension] += 1

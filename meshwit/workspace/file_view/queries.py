@@ -101,10 +101,9 @@ class ListNames(msgspec.Struct, frozen=True, tag=2):
 
 
 class ReadBlocks(msgspec.Struct, frozen=True, tag=3):
-    """Asks for the bytes of consecutive blocks, and for those of `others` as far as they can be read."""
+    """Asks for the bytes of consecutive blocks."""
 
     file: FileBlocks
-    others: list[FileBlocks] = []
 
 
 class NeedBlocks(msgspec.Struct, frozen=True, tag=4):
@@ -162,6 +161,19 @@ class CheckPort(msgspec.Struct, frozen=True, tag=8):
     listener: int
 
 
+class ReadBundle(msgspec.Struct, frozen=True, tag=9):
+    """Asks for runs of consecutive blocks, as far as they can be read; see `ViewAnswer.has_bundles`.
+
+    Attributes:
+        avoided: the devices to which the leader should not refer.
+        caller: the device of the files, if a neighbour is asked for what it has cached.
+    """
+
+    runs: list[FileBlocks]
+    avoided: frozenset[str] = frozenset()
+    caller: str = ""
+
+
 ViewQuery: TypeAlias = (
     DescribeCaller
     | ExaminePaths
@@ -172,6 +184,7 @@ ViewQuery: TypeAlias = (
     | CommitChanges
     | NeedBlobs
     | CheckPort
+    | ReadBundle
 )
 
 
@@ -185,7 +198,10 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         suggested: blocks that this device will probably need.
         is_home_idle: the caller's device could start a task of the job at once.
         was_queued: it had to wait behind blocks that were on their way to this device.
-        other_data: for each of `ReadBlocks.others`; empty for one that cannot be read. Earlier releases send none.
+        has_bundles: the leader answers `ReadBundle`, which earlier releases do not know.
+        contents, referrals: the runs of a bundle with their bytes, and the other runs by the device that holds them.
+        is_compressed: each of the `contents` is a Zstandard frame.
+        folders: further folders of software, all of whose entries are among the `statuses`.
     """
 
     fault: ViewFault | None = None
@@ -198,7 +214,16 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     suggested: list[FileBlocks] = []
     is_home_idle: bool = False
     was_queued: bool = False
-    other_data: list[bytes] = []
+    has_bundles: bool = False
+    contents: list[tuple[FileBlocks, bytes]] = []
+    is_compressed: bool = False
+    referrals: dict[str, list[FileBlocks]] = {}
+    folders: dict[bytes, FolderNames] = {}
+
+
+def describe_failure(detail: str) -> ViewAnswer:
+    """Return the answer for a query that could not be served. The detail completes "it ..."."""
+    return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, detail))
 
 
 def count_blocks(size: int) -> int:

@@ -44,7 +44,7 @@ from meshwit.workspace.file_view.queries import (
 )
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFaultKind
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, is_shared_library
 
 FIRST_ENTRIES_MAX: Final = 500
 """A folder with more entries is not fetched whole for a single lookup."""
@@ -131,6 +131,7 @@ class RemoteFiles:
         link: that of the current step.
         may_give_back: the caller's device can repeat the current task.
         stalled_s: how long that has waited for files.
+        fetched_bytes: how much that has requested, beyond what the device had.
     """
 
     def __init__(self, device: str, link: PeerLink) -> None:
@@ -145,13 +146,16 @@ class RemoteFiles:
         self._expected: list[bytes] = []
         self._names: dict[bytes, tuple[FolderNames, float]] = {}
         self._streams: dict[str, tuple[int, int, int]] = {}
+        self._read_whole: set[tuple[bytes, bytes]] = set()
         self._began, self.stalled_s = 0.0, 0.0
+        self.fetched_bytes = 0
         self._fastest_lookup_s = math.inf
         self._name_version = lru_cache(256)(name_version)
 
     def begin_job(self) -> None:
         """Forget which paths tasks keep using, since those of another job would crowd out the new ones."""
         self._tried, self._used, self._used_earlier = set(), set(), set()
+        self._read_whole = set()
 
     def begin_task(self) -> None:
         """See `FileSource`. The first lookup asks about the expected paths too."""
@@ -159,6 +163,7 @@ class RemoteFiles:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
             self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
         self._used, self._began, self.stalled_s = set(), 0.0, 0.0
+        self.fetched_bytes = 0
         self._clear()
 
     def forget_statuses(self) -> None:
@@ -206,6 +211,8 @@ class RemoteFiles:
             self._statuses.setdefault(found, status)
         if answer.is_complete:
             self._complete.add(folder)
+        self._complete.update(answer.folders)
+        self._names |= {listed: (names, 0.0) for listed, names in answer.folders.items()}
 
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:
         """See `FileSource`."""
@@ -226,8 +233,11 @@ class RemoteFiles:
         """See `FileSource`."""
         version = self._name_version(self._device, path, status)
         first, stop = offset // BLOCK_BYTES, count_blocks(min(offset + size, status.size))
-        ahead = self._plan_ahead(version, first, stop, count_blocks(status.size))
+        requested = self._streams[version][2] if version in self._streams else 0
+        ahead = self._plan_ahead(path, version, first, stop, count_blocks(status.size))
         blocks = {block: self._cache.read(version, block) for block in range(first, stop)}
+        new_blocks = len(ahead) + sum(data is None and block >= requested for block, data in blocks.items())
+        self.fetched_bytes += min(new_blocks * BLOCK_BYTES, status.size)
         for _ in range(3):  # eviction can take a block before it is read
             if not (missing := [block for block, data in blocks.items() if data is None]):
                 break
@@ -240,12 +250,22 @@ class RemoteFiles:
             self.link.send(NeedBlocks(FileBlocks(path, status, ahead), 0))
         return b"".join(filter(None, blocks.values()))[offset - first * BLOCK_BYTES :][:size]
 
-    def _plan_ahead(self, version: str, first: int, stop: int, end: int) -> list[int]:
-        """Stay ahead of a sequential reader by as much as it has read, in a few large steps."""
+    def _plan_ahead(self, path: bytes, version: str, first: int, stop: int, end: int) -> list[int]:
+        """Stay ahead of a sequential reader by as much as it has read, in a few large steps.
+
+        If the previous file of the same folder and extension was read whole, this one is expected to be too.
+        """
         start, reached, requested = self._streams.pop(version, (first, first, stop))
         if not reached - 1 <= first <= reached + 1:
             start, requested = first, stop
         lead = min(stop - start - 1, AHEAD_BLOCKS_MAX)
+        if not start and end > 1 and not is_shared_library(path):
+            kind = os.path.dirname(path), os.path.splitext(path)[1]
+            if stop == end:
+                self._read_whole.add(kind)
+            elif kind in self._read_whole:
+                self._read_whole.remove(kind)
+                lead = AHEAD_BLOCKS_MAX
         wanted = min(end, stop + lead) if requested - stop <= lead // 2 else requested
         self._streams[version] = start, stop, max(requested, wanted)
         if len(self._streams) > _STREAMS_MAX:

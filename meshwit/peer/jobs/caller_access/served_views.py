@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,9 +18,11 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.caller_access.folder_service import is_only_at
 from meshwit.peer.jobs.device_interface import JobDevice
+from meshwit.peer.jobs.mesh_interface import JobMesh
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
@@ -28,6 +30,7 @@ from meshwit.peer.protocol.folders import ViewRequest
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.view_runs import find_shell
+from meshwit.pycall.caller_state.loaded_files import unpack_loaded_files
 from meshwit.pycall.served_folder import stored_contents
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
@@ -37,6 +40,7 @@ from meshwit.system.mounting.local_services import find_listener, list_listeners
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
+from meshwit.workspace.file_view.block_holders import CALLER, BlockHolders
 from meshwit.workspace.file_view.call_commits import CallCommits
 from meshwit.workspace.file_view.exports import ExportedFiles
 from meshwit.workspace.file_view.live.commits import LiveCommits
@@ -49,15 +53,19 @@ from meshwit.workspace.file_view.queries import (
     ExaminePaths,
     ListNames,
     ReadBlocks,
+    ReadBundle,
     ReportReads,
     ViewAnswer,
     ViewFaultError,
     ViewQuery,
+    describe_failure,
 )
 from meshwit.workspace.file_view.sent_software import StandInFiles
 from meshwit.workspace.file_view.view_variables import select_shared
-from meshwit.workspace.observations import ViewFault, ViewFaultKind
+from meshwit.workspace.observations import ViewFaultKind
 from meshwit.workspace.path_kinds import find_roots
+
+_zstandard = lazy_module("zstandard")
 
 
 def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str], python: str = "") -> CallerProfile:
@@ -94,6 +102,7 @@ class _ServedJob:
         private = [*own, *find_homes(), undo_folder()]
         self._files = StandInFiles(self.stand_in) if self.stand_in else ExportedFiles(self.folder, variables, private)
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
+        self._holders = BlockHolders()
         self.commits: CallCommits | None = None
         self.live_commits: LiveCommits | None = None
         self.may_recall = variables.get(RECALL_VARIABLE) != "off" and self.stand_in is None
@@ -105,6 +114,22 @@ class _ServedJob:
             return msgspec.structs.replace(caller, fetches_transient=True)
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
         return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
+
+    def note_modules(self, packed: bytes) -> None:
+        self._advisor.note_modules(unpack_loaded_files(packed))
+
+    def read_bundle(self, peer: PeerId, query: ReadBundle, neighbours: Set[str], *, is_remote: bool) -> ViewAnswer:
+        referrals = self._holders.assign(peer, query.runs, neighbours - query.avoided)
+        contents = list(self._files.read_runs(referrals.pop(CALLER, ())))
+        suggested = []
+        if self.stand_in is None:
+            # A single run is one that a task waits for. What was only guessed must not lead to further guesses.
+            suggested = self._advisor.suggest_after(peer, query.runs[0]) if len(query.runs) == 1 else []
+            suggested += self._advisor.suggest_shared(peer)
+        if is_remote:  # on a local link, compressing takes longer than sending
+            compressor = _zstandard.ZstdCompressor(level=1)
+            contents = [(run, compressor.compress(data)) for run, data in contents]
+        return ViewAnswer(contents=contents, is_compressed=is_remote, referrals=referrals, suggested=suggested)
 
     def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
         if isinstance(query, ReportReads):
@@ -122,26 +147,28 @@ class _ServedJob:
             raise ValueError(f"{type(query).__name__} is not for the leader")
         if self.stand_in is not None:  # the advisor would look at the files of this device
             return answer
-        suggested = self._advisor.suggest_after(peer, query.file, answer.data) if isinstance(query, ReadBlocks) else []
+        suggested = self._advisor.suggest_after(peer, query.file) if isinstance(query, ReadBlocks) else []
+        if isinstance(query, ExaminePaths) and query.entries_max:
+            folders, suggested = self._advisor.suggest_package(peer, query.folder)
+            answer = self._files.add_folders(answer, folders)
         return msgspec.structs.replace(answer, suggested=suggested + self._advisor.suggest_shared(peer))
 
 
 class ServedViews:
-    """For one peer."""
+    """Serves the callers' files for all jobs of one peer."""
 
-    def __init__(
-        self, device: JobDevice, leader: LeaderService, worker: WorkerService, is_own: Callable[[PeerId], bool]
-    ) -> None:
+    def __init__(self, device: JobDevice, leader: LeaderService, worker: WorkerService, mesh: JobMesh) -> None:
         assert device.store is not None
         self._me, self._store, self._fetch, self._own = device.me, device.store, device.blobs.fetch, device.private
-        self._leader, self._worker, self._is_own = leader, worker, is_own
+        self._leader, self._worker, self._mesh = leader, worker, mesh
         self._jobs: WeakKeyDictionary[RunningJob, _ServedJob] = WeakKeyDictionary()
+        self._opening: WeakKeyDictionary[RunningJob, asyncio.Lock] = WeakKeyDictionary()
 
     async def answer(self, peer: PeerId, request: ViewRequest, query: ViewQuery) -> ViewAnswer:
         """Raises OSError and ValueError."""
-        job = self._leader.job_of_step(request.step) if peer == self._me or self._is_own(peer) else None
+        job = self._leader.job_of_step(request.step) if peer == self._me or self._mesh.is_own(peer) else None
         if job is None or (served := await self._open(job)) is None:
-            return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, "was refused the caller's files"))
+            return describe_failure("was refused the caller's files")
         try:
             if isinstance(query, CommitChanges) and query.is_live and query.observations.live:
                 return await self._commit_live(peer, request.item, job, served, query)
@@ -149,11 +176,16 @@ class ServedViews:
                 return await self._commit(peer, request, job, served, query)
             if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
-            answer = await asyncio.to_thread(served.answer, peer, query)
+            if isinstance(query, ReadBundle):
+                is_remote = self._mesh.is_remote(peer)
+                neighbours = {other for other in self._leader.workers if self._mesh.is_remote(other) == is_remote}
+                answer = await asyncio.to_thread(served.read_bundle, peer, query, neighbours, is_remote=is_remote)
+            else:
+                answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
         is_home_idle = served.may_recall and self._offer_slot(job, request.step, query)
-        return msgspec.structs.replace(answer, is_home_idle=is_home_idle)
+        return msgspec.structs.replace(answer, is_home_idle=is_home_idle, has_bundles=True)
 
     def _offer_slot(self, job: RunningJob, step: int, query: ViewQuery) -> bool:
         """Return whether a recalled run could start here at once, and reserve its slot if the query asks for that."""
@@ -172,6 +204,12 @@ class ServedViews:
         return ViewAnswer()
 
     async def _open(self, job: RunningJob) -> _ServedJob | None:
+        if job in self._jobs:
+            return self._jobs[job]
+        async with self._opening.setdefault(job, asyncio.Lock()):  # all workers send their first query at once
+            return await self._open_once(job)
+
+    async def _open_once(self, job: RunningJob) -> _ServedJob | None:
         if job not in self._jobs:
             is_local = job.ticket is None or (job.ticket.device == self._me and not job.ticket.guest)
             if job.calling is not None and job.calling.view is not None:
@@ -186,6 +224,8 @@ class ServedViews:
                 return None
             python = job.calling.view.python if job.calling and job.calling.view else ""
             served = await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own, python)
+            if job.calling and job.calling.loaded_files:
+                await asyncio.to_thread(served.note_modules, job.calling.loaded_files)
             self._jobs.setdefault(job, served)
         return self._jobs[job]
 

@@ -12,9 +12,8 @@ import itertools
 import secrets
 import socket
 import sys
-from collections import deque
-from collections.abc import Coroutine, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -24,72 +23,56 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.codec import Buffer
 from meshwit.model.ids import PeerId
 from meshwit.peer.cache.block_folder import open_block_folder
+from meshwit.peer.jobs.caller_access.block_fetcher import BlockDemand, BlockFetcher
 from meshwit.peer.jobs.caller_access.served_views import ServedViews
-from meshwit.peer.leader.worker_reports import Fetch
+from meshwit.peer.jobs.device_interface import JobDevice
+from meshwit.peer.jobs.mesh_interface import JobMesh
 from meshwit.peer.protocol.folders import ViewRequest, ViewResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import ViewAccess
-from meshwit.workspace.file_view.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.block_cache import BlockCache
 from meshwit.workspace.file_view.queries import (
-    BLOCK_BYTES,
     CommitChanges,
-    FileBlocks,
     NeedBlobs,
     NeedBlocks,
-    ReadBlocks,
+    ReadBundle,
     ReportReads,
     ViewAnswer,
     ViewQuery,
+    describe_failure,
 )
-from meshwit.workspace.observations import ViewFault, ViewFaultKind
 
 SILENCE_S: Final = 30.0
 """Queries fail if their leader has answered none for this long. Until then, their tasks cannot even be killed."""
-RUN_BLOCKS_MAX: Final = 8
-AHEAD_BYTES_MAX: Final = 2 << 20
-"""Prefetched bytes in transit for one step. A block that a task waits for queues behind them."""
-BUNDLED_FILES_MAX: Final = 100
-"""In one query. Each query costs both peers about as much as sending twenty small files."""
-QUEUED_FILES_MAX: Final = 20_000
 TENANTS_MAX: Final = 256
 _SECRET_BYTES: Final = 32
 _queries: Final = msgspec.msgpack.Decoder(ViewQuery)
 _answers: Final = msgspec.msgpack.Decoder(ViewAnswer)
 
 
-@dataclass(slots=True)
 class _Step:
     """One hosted step, or all those of one Python caller, whose processes outlast them."""
 
-    numbers: list[int]
-    leader: PeerId
-    tenant: str
-    queue: deque[Iterator[FileBlocks]] = field(default_factory=deque)
-    in_transit: int = 0
-    takes_bundles: bool = True
-    is_home_idle: bool = False
-
-
-def _count_bytes(runs: Sequence[FileBlocks]) -> int:
-    return sum(min(len(run.blocks) * BLOCK_BYTES, run.status.size - run.blocks[0] * BLOCK_BYTES) for run in runs)
-
-
-def _fail(detail: str) -> ViewAnswer:
-    return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, detail))
+    def __init__(self, leader: PeerId, tenant: str, ask: Callable[[_Step, ViewQuery], Awaitable[ViewAnswer]]) -> None:
+        self.leader, self.tenant, self.is_home_idle = leader, tenant, False
+        self.numbers: list[int] = []
+        self.demand = BlockDemand(leader, partial(ask, self))
 
 
 class ViewService:
-    """For one peer."""
+    """Passes on the queries and answers of all views of one peer."""
 
     def __init__(
         self,
         say: MessageSender[ViewRequest | ViewResponse],
         worker: WorkerService,
         served: ServedViews,
-        fetch: Fetch,
+        device: JobDevice,
+        mesh: JobMesh,
     ) -> None:
-        self._say, self._worker, self._served, self._fetch = say, worker, served, fetch
+        self._say, self._worker, self._served, self._mesh = say, worker, served, mesh
+        self._fetch, self._linked = device.blobs.fetch, device.linked_peers
         self._cleanup = contextlib.ExitStack()
         self._cache = BlockCache(self._cleanup.enter_context(open_block_folder()))
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -98,7 +81,7 @@ class ViewService:
         self._serials = itertools.count()
         self._pending: dict[tuple[PeerId, int], asyncio.Future[ViewAnswer]] = {}
         self._heard_at: dict[PeerId, float] = {}
-        self._transfers: dict[tuple[str, int], asyncio.Task[ViewAnswer]] = {}
+        self._blocks = BlockFetcher(self._cache, self._spawn, self._ask_neighbour)
         self._loop = asyncio.get_running_loop()
 
     def close(self) -> None:
@@ -120,7 +103,7 @@ class ViewService:
             key for key, known in self._steps.items() if tenant and (known.leader, known.tenant) == (leader, tenant)
         )
         secret = next(found, None) or secrets.token_bytes(_SECRET_BYTES)
-        self._steps.setdefault(secret, _Step([], leader, tenant)).numbers.append(step)
+        self._steps.setdefault(secret, _Step(leader, tenant, self._request)).numbers.append(step)
         return ViewAccess(self._listener.getsockname()[1], secret, str(self._cache.folder))
 
     def received(self, peer: PeerId, message: ViewRequest | ViewResponse, buffers: Sequence[Buffer]) -> None:
@@ -130,16 +113,16 @@ class ViewService:
         elif (waiting := self._pending.get((peer, message.serial))) and not waiting.done():
             self._heard_at[peer] = self._loop.time()
             try:
-                waiting.set_result(_answers.decode(b"".join(buffers)))
+                waiting.set_result(_answers.decode(buffers[0] if buffers else b""))
             except msgspec.MsgspecError as reason:
-                waiting.set_result(_fail(f"got an invalid answer ({reason})"))
+                waiting.set_result(describe_failure(f"got an invalid answer ({reason})"))
 
     def unlinked(self, peer: PeerId) -> None:
         """Fail the queries that wait for a peer."""
         self._heard_at.pop(peer, None)
         for (leader, _), waiting in self._pending.items():
             if leader == peer and not waiting.done():
-                waiting.set_result(_fail("could not reach the caller's device"))
+                waiting.set_result(describe_failure("could not reach the caller's device"))
 
     def _spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         self._tasks.add(task := asyncio.create_task(work))
@@ -148,9 +131,13 @@ class ViewService:
 
     async def _respond(self, peer: PeerId, request: ViewRequest, body: bytes) -> None:
         try:
-            answer = await self._served.answer(peer, request, _queries.decode(body))
+            query = _queries.decode(body)
+            if isinstance(query, ReadBundle) and query.caller and self._mesh.is_own(peer):
+                answer = await self._blocks.share(query)
+            else:
+                answer = await self._served.answer(peer, request, query)
         except Exception as reason:  # without an answer, the task would wait
-            answer = _fail(f"could not be served ({reason!a})")
+            answer = describe_failure(f"could not be served ({reason!a})")
         self._say(peer, ViewResponse(request.serial), [msgspec.msgpack.encode(answer)])
 
     async def _listen(self) -> None:
@@ -170,109 +157,49 @@ class ViewService:
 
     async def _handle(self, step: _Step, query: ViewQuery) -> ViewAnswer | None:
         if isinstance(query, NeedBlocks):
-            return await self._provide(step, query)
+            answer = await self._blocks.provide(step.demand, query)
+            return answer if query.awaited else None
         if isinstance(query, ReportReads):
             self._spawn(self._request(step, query))
             return None
         if isinstance(query, NeedBlobs):
             failure = await self._fetch(query.blobs, [step.leader])
-            return _fail(f"lacks its input: {failure}") if failure else ViewAnswer()
-        was_queued = step.in_transit > 0
+            return describe_failure(f"lacks its input: {failure}") if failure else ViewAnswer()
+        was_queued = step.demand.in_transit > 0
         return msgspec.structs.replace(await self._request(step, query), was_queued=was_queued)
 
     async def _request(self, step: _Step, query: ViewQuery) -> ViewAnswer:
-        numbers, item, is_commit = step.numbers, None, isinstance(query, CommitChanges)
+        numbers, item = step.numbers, None
         if isinstance(query, CommitChanges):
             item, number = self._worker.pools.item_of(query.process), self._worker.pools.step_of(query.process)
             numbers = [known for known in numbers if known == number or not step.tenant]
         hosted = next(filter(None, map(self._worker.host.hosted, reversed(numbers))), None)
         if hosted is None or hosted.leader != step.leader:
-            return _fail("outlived its job")
-        key, asked_at = (step.leader, next(self._serials)), self._loop.time()
-        waiting = self._pending[key] = self._loop.create_future()
-        try:
-            self._say(step.leader, ViewRequest(hosted.opened.step, key[1], item), [msgspec.msgpack.encode(query)])
-            while not (await asyncio.wait([waiting], timeout=SILENCE_S / 4))[0]:
-                silent_s = self._loop.time() - max(asked_at, self._heard_at.get(step.leader, 0.0))
-                if silent_s > SILENCE_S and not is_commit:  # that takes as long as its files, and may still be applied
-                    return _fail(f"got no answer from the caller's device for {SILENCE_S:g} s")
-        finally:
-            del self._pending[key]
-        answer: ViewAnswer = waiting.result()
+            return describe_failure("outlived its job")
+        answer = await self._ask(step.leader, query, hosted.opened.step, item)
         step.is_home_idle = answer.is_home_idle
-        if answer.suggested:
-            room = max(0, QUEUED_FILES_MAX - len(step.queue))
-            step.queue.extend(self._split(step, file) for file in answer.suggested[:room])
-            self._prefetch(step)
+        step.demand.has_bundles |= answer.has_bundles
+        self._blocks.suggest(step.demand, answer.suggested)
         return msgspec.structs.replace(answer, suggested=[])
 
-    async def _provide(self, step: _Step, query: NeedBlocks) -> ViewAnswer | None:
-        file = query.file
-        awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
-        version = name_version(step.leader, file.path, file.status)
-        for run in self._split(step, awaited):
-            self._start(step, [run])
-        transfers = {transfer for block in awaited.blocks if (transfer := self._transfers.get((version, block)))}
-        step.queue.appendleft(self._split(step, msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])))
-        self._prefetch(step)
-        if not query.awaited:
-            return None
-        if transfers:
-            await asyncio.wait(transfers)
-        # If a bundle has failed, the view asks again, and gets the answer for its own file.
-        answers = (transfer.result() for transfer in transfers)
-        return next((answer for answer in answers if answer.fault or answer.error), ViewAnswer())
+    async def _ask_neighbour(self, peer: PeerId, query: ReadBundle) -> ViewAnswer:
+        if peer not in self._linked():
+            await asyncio.shield(self._spawn(self._mesh.reach(peer)))
+        if peer not in self._linked() or self._mesh.is_remote(peer) or not self._mesh.is_own(peer):
+            return describe_failure("could not use its neighbour")
+        return await self._ask(peer, query)
 
-    def _split(self, step: _Step, file: FileBlocks) -> Iterator[FileBlocks]:
-        """Short runs of the blocks that are neither here nor on their way, as of when each run is taken."""
-        version, run = name_version(step.leader, file.path, file.status), list[int]()
-        for block in file.blocks:
-            if run and (block != run[-1] + 1 or len(run) == RUN_BLOCKS_MAX):
-                yield FileBlocks(file.path, file.status, run)
-                run = []
-            if (version, block) not in self._transfers and not self._cache.has(version, block):
-                run.append(block)
-        if run:
-            yield FileBlocks(file.path, file.status, run)
-
-    def _prefetch(self, step: _Step) -> None:
-        while step.queue and step.in_transit < AHEAD_BYTES_MAX:
-            runs, room = list[FileBlocks](), RUN_BLOCKS_MAX * BLOCK_BYTES // 2
-            while step.queue and room > 0 and len(runs) < (BUNDLED_FILES_MAX if step.takes_bundles else 1):
-                if (run := next(step.queue[0], None)) is None:
-                    step.queue.popleft()
-                else:
-                    runs.append(run)
-                    room -= _count_bytes([run])
-            if runs:
-                self._start(step, runs)
-
-    def _start(self, step: _Step, runs: list[FileBlocks]) -> None:
-        versions = [name_version(step.leader, run.path, run.status) for run in runs]
-        step.in_transit += _count_bytes(runs)
-        transfer = self._spawn(self._transfer(step, runs, versions))
-        for run, version in zip(runs, versions, strict=True):
-            self._transfers |= {(version, block): transfer for block in run.blocks}
-
-    async def _transfer(self, step: _Step, runs: list[FileBlocks], versions: list[str]) -> ViewAnswer:
-        def store() -> None:
-            for run, version, data in zip(runs, versions, [answer.data, *answer.other_data], strict=False):
-                self._cache.store(version, run.blocks[0], data)
-
+    async def _ask(self, peer: PeerId, query: ViewQuery, step: int = 0, item: int | None = None) -> ViewAnswer:
+        key, asked_at = (peer, next(self._serials)), self._loop.time()
+        waiting: asyncio.Future[ViewAnswer] = self._loop.create_future()
+        self._pending[key] = waiting
         try:
-            answer = await self._request(step, ReadBlocks(runs[0], runs[1:]))
-            if answer.data:
-                step.takes_bundles &= len(answer.other_data) == len(runs) - 1
-                await asyncio.to_thread(store)
-        except OSError as reason:
-            answer = _fail(f"could not cache a file in {self._cache.folder}: {reason.strerror}")
+            self._say(peer, ViewRequest(step, key[1], item), [msgspec.msgpack.encode(query)])
+            while not (await asyncio.wait([waiting], timeout=SILENCE_S / 4))[0]:
+                silent_s = self._loop.time() - max(asked_at, self._heard_at.get(peer, 0.0))
+                # A commit takes as long as its files, and may still be applied.
+                if silent_s > SILENCE_S and not isinstance(query, CommitChanges):
+                    return describe_failure(f"got no answer from the caller's device for {SILENCE_S:g} s")
         finally:
-            step.in_transit -= _count_bytes(runs)
-            for run, version in zip(runs, versions, strict=True):
-                for block in run.blocks:
-                    self._transfers.pop((version, block), None)
-        is_lost = answer.fault is not None and answer.fault.kind is ViewFaultKind.SERVING
-        if is_lost:
-            step.queue.clear()
-        self._prefetch(step)
-        return ViewAnswer(fault=answer.fault, error=answer.error) if is_lost or len(runs) == 1 else ViewAnswer()
+            del self._pending[key]
+        return waiting.result()

@@ -1,0 +1,204 @@
+"""Fills this device's block cache for its views, and shares that cache with the owner's other devices. Shell.
+
+Blocks are requested from the leader in bundles. It sends some, and names neighbours for the rest; see `block_holders`.
+A bundle may come back incomplete for any reason. Only if a task still lacks a block afterwards is the leader asked for
+that block alone, and that answer carries the error for the task. Leaders of earlier releases know only this last way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
+from meshwit.workspace.file_view.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.queries import (
+    BLOCK_BYTES,
+    FileBlocks,
+    NeedBlocks,
+    ReadBlocks,
+    ReadBundle,
+    ViewAnswer,
+    ViewQuery,
+    describe_failure,
+)
+from meshwit.workspace.observations import ViewFaultKind
+
+_zstandard = lazy_module("zstandard")
+
+RUN_BLOCKS_MAX: Final = 8
+BUNDLE_BYTES: Final = RUN_BLOCKS_MAX * BLOCK_BYTES
+BUNDLED_FILES_MAX: Final = 100
+AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 8 << 20
+"""The limit on prefetched bytes in transit for one step varies between these."""
+QUEUEING_S: Final = 0.1
+"""The limit grows while bundles arrive sooner than this. A block that a task waits for queues behind them."""
+QUEUED_FILES_MAX: Final = 20_000
+NEIGHBOUR_S: Final = 10.0
+"""A step stops using a neighbour that takes longer to answer, which includes the wait for its own copy."""
+
+_Transfer: TypeAlias = asyncio.Task[ViewAnswer]
+
+
+@dataclass(slots=True)
+class BlockDemand:
+    """What the views of one step need from one leader, which `ask` reaches."""
+
+    leader: PeerId
+    ask: Callable[[ViewQuery], Awaitable[ViewAnswer]]
+    queue: deque[Iterator[FileBlocks]] = field(default_factory=lambda: deque(maxlen=QUEUED_FILES_MAX))
+    in_transit: int = 0
+    in_transit_max: int = AHEAD_BYTES_MIN
+    has_bundles: bool = False
+    avoided: set[str] = field(default_factory=set)
+
+
+def _count_bytes(runs: Sequence[FileBlocks]) -> int:
+    return sum(min(len(run.blocks) * BLOCK_BYTES, run.status.size - run.blocks[0] * BLOCK_BYTES) for run in runs)
+
+
+def _is_lost(answer: ViewAnswer) -> bool:
+    return answer.fault is not None and answer.fault.kind is ViewFaultKind.SERVING
+
+
+class BlockFetcher:
+    """Fetches each block once, however many slots and steps of the device need it."""
+
+    def __init__(
+        self,
+        cache: BlockCache,
+        spawn: Callable[[Coroutine[Any, Any, ViewAnswer]], _Transfer],
+        ask_neighbour: Callable[[PeerId, ReadBundle], Awaitable[ViewAnswer]],
+    ) -> None:
+        self._cache, self._spawn, self._ask_neighbour = cache, spawn, ask_neighbour
+        self._transfers: dict[tuple[str, int], _Transfer] = {}
+
+    def suggest(self, demand: BlockDemand, files: Sequence[FileBlocks]) -> None:
+        """Prefetch blocks. The latest suggestion goes first, since it concerns what a task is doing now."""
+        demand.queue.extendleft(self._split(demand, file) for file in reversed(files))
+        self._prefetch(demand)
+
+    async def provide(self, demand: BlockDemand, query: NeedBlocks) -> ViewAnswer:
+        """Return once the awaited blocks are cached, or have failed."""
+        file = query.file
+        awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
+        ahead = msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])
+        for is_bundled in (demand.has_bundles, False):
+            for run in self._split(demand, awaited):
+                self._start(demand, [run], is_bundled=is_bundled)
+            if ahead.blocks:
+                self.suggest(demand, [ahead])
+                ahead = msgspec.structs.replace(file, blocks=[])
+            for answer in await self._await_transfers(demand.leader, [awaited]):
+                if answer.fault or answer.error:
+                    return answer
+        return ViewAnswer()
+
+    async def share(self, query: ReadBundle) -> ViewAnswer:
+        """Answer a neighbour with those runs that are whole in the cache."""
+
+        def read() -> Iterator[tuple[FileBlocks, bytes]]:
+            for run in query.runs[:BUNDLED_FILES_MAX]:
+                version = name_version(query.caller, run.path, run.status)
+                blocks = [self._cache.read(version, block) for block in run.blocks[:RUN_BLOCKS_MAX]]
+                if all(blocks):
+                    yield run, b"".join(filter(None, blocks))
+
+        await self._await_transfers(query.caller, query.runs)
+        return ViewAnswer(contents=await asyncio.to_thread(lambda: list(read())))
+
+    async def _await_transfers(self, caller: str, runs: Iterable[FileBlocks]) -> list[ViewAnswer]:
+        transfers: set[_Transfer] = set()
+        for run in runs:
+            version = name_version(caller, run.path, run.status)
+            transfers.update(filter(None, (self._transfers.get((version, block)) for block in run.blocks)))
+        if transfers:
+            await asyncio.wait(transfers)
+        return [transfer.result() for transfer in transfers]
+
+    def _split(self, demand: BlockDemand, file: FileBlocks) -> Iterator[FileBlocks]:
+        """Yield short runs of the blocks that are neither here nor on their way, as of when each run is taken."""
+        version, run = name_version(demand.leader, file.path, file.status), list[int]()
+        for block in file.blocks:
+            if run and (block != run[-1] + 1 or len(run) == RUN_BLOCKS_MAX):
+                yield FileBlocks(file.path, file.status, run)
+                run = []
+            if (version, block) not in self._transfers and not self._cache.has(version, block):
+                run.append(block)
+        if run:
+            yield FileBlocks(file.path, file.status, run)
+
+    def _prefetch(self, demand: BlockDemand) -> None:
+        while demand.queue and demand.in_transit < demand.in_transit_max:
+            runs, room = list[FileBlocks](), BUNDLE_BYTES
+            while demand.queue and room > 0 and len(runs) < (BUNDLED_FILES_MAX if demand.has_bundles else 1):
+                if (run := next(demand.queue[0], None)) is None:
+                    demand.queue.popleft()
+                elif run not in runs:
+                    runs.append(run)
+                    room -= _count_bytes([run])
+            if runs:
+                self._start(demand, runs, is_bundled=demand.has_bundles)
+
+    def _start(self, demand: BlockDemand, runs: list[FileBlocks], *, is_bundled: bool) -> None:
+        versions = (name_version(demand.leader, run.path, run.status) for run in runs)
+        keys = [(version, block) for run, version in zip(runs, versions, strict=True) for block in run.blocks]
+        size, began = _count_bytes(runs), time.monotonic()
+
+        async def transfer() -> ViewAnswer:
+            try:
+                answer = await (self._fetch_bundle(demand, runs) if is_bundled else self._fetch_alone(demand, runs[0]))
+            except OSError as reason:
+                answer = describe_failure(f"could not cache a file in {self._cache.folder}: {reason.strerror}")
+            finally:
+                demand.in_transit -= size
+                for key in keys:
+                    self._transfers.pop(key, None)
+            limit = demand.in_transit_max + (size if time.monotonic() - began < QUEUEING_S else -size) // 2
+            demand.in_transit_max = min(max(AHEAD_BYTES_MIN, limit), AHEAD_BYTES_MAX)
+            if _is_lost(answer):
+                demand.queue.clear()
+            self._prefetch(demand)
+            return ViewAnswer(fault=answer.fault, error=answer.error)
+
+        demand.in_transit += size
+        self._transfers |= dict.fromkeys(keys, self._spawn(transfer()))
+
+    async def _fetch_alone(self, demand: BlockDemand, run: FileBlocks) -> ViewAnswer:
+        if (answer := await demand.ask(ReadBlocks(run))).data:
+            await self._store(demand, ViewAnswer(contents=[(run, answer.data)]))
+        return answer
+
+    async def _fetch_bundle(self, demand: BlockDemand, runs: list[FileBlocks]) -> ViewAnswer:
+        answer = await demand.ask(ReadBundle(runs, avoided=frozenset(demand.avoided)))
+        shared = (self._fetch_shared(demand, PeerId(peer), held) for peer, held in answer.referrals.items())
+        for received in (answer, *await asyncio.gather(*shared)):
+            await self._store(demand, received)
+        return answer
+
+    async def _fetch_shared(self, demand: BlockDemand, peer: PeerId, runs: list[FileBlocks]) -> ViewAnswer:
+        try:
+            async with asyncio.timeout(NEIGHBOUR_S):
+                answer = await self._ask_neighbour(peer, ReadBundle(runs, caller=demand.leader))
+        except TimeoutError:
+            answer = describe_failure("got no answer from its neighbour")
+        if answer.fault:
+            demand.avoided.add(peer)
+            return await demand.ask(ReadBundle(runs))  # the leader answers a second request itself
+        return answer
+
+    async def _store(self, demand: BlockDemand, answer: ViewAnswer) -> None:
+        def store() -> None:
+            for run, data in answer.contents:
+                content = _zstandard.decompress(data) if answer.is_compressed else data
+                self._cache.store(name_version(demand.leader, run.path, run.status), run.blocks[0], content)
+
+        if answer.contents:
+            await asyncio.to_thread(store)
