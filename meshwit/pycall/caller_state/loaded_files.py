@@ -1,4 +1,4 @@
-"""Lists the files of the modules that a caller has imported, so that a view can fetch each package in one go."""
+"""Lists the modules and libraries that a caller has loaded, so that a view can fetch each package in one go."""
 
 from __future__ import annotations
 
@@ -8,20 +8,26 @@ import types
 import zlib
 from functools import lru_cache
 from importlib.machinery import ModuleSpec
-from typing import Final
+from typing import Final, TypeAlias
 
+import msgspec
+
+from meshwit.system.mounting.mapped_pages import list_touched_ranges
+
+LoadedFiles: TypeAlias = dict[bytes, list[tuple[int, int]]]
+"""Absolute paths, each with the ranges of bytes that were used; none for a file that was read whole."""
 FILES_MAX: Final = 10_000
 """This keeps the message that opens a stream small."""
 
 
 def pack_loaded_files() -> bytes:
-    """Return the paths in the order of their import, for `unpack_loaded_files`."""
+    """Return the `LoadedFiles` of this process, in the order of their import."""
     return _pack(len(sys.modules))
 
 
-def unpack_loaded_files(packed: bytes) -> list[bytes]:
-    """Return the absolute paths of bytecode files and extension modules."""
-    return zlib.decompress(packed).split(b"\0")[:-1] if packed else []
+def unpack_loaded_files(packed: bytes) -> LoadedFiles:
+    """Decode what the caller has packed."""
+    return msgspec.msgpack.decode(zlib.decompress(packed), type=LoadedFiles)
 
 
 @lru_cache(1)
@@ -29,5 +35,6 @@ def _pack(_module_count: int) -> bytes:
     # Looking at a module of another type could make it load lazily.
     specs = (vars(module).get("__spec__") for module in list(sys.modules.values()) if type(module) is types.ModuleType)
     files = (spec.cached or spec.origin for spec in specs if isinstance(spec, ModuleSpec) and spec.has_location)
-    paths = [os.fsencode(file) + b"\0" for file in files if file and os.path.isabs(file)]
-    return zlib.compress(b"".join(paths[:FILES_MAX]), 1)
+    paths = [os.fsencode(file) for file in files if file and os.path.isabs(file)]
+    loaded: LoadedFiles = {path: [] for path in paths[:FILES_MAX]}
+    return zlib.compress(msgspec.msgpack.encode(loaded | list_touched_ranges()), 1)

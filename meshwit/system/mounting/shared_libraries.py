@@ -15,7 +15,7 @@ _LOAD, _DYNAMIC, _WRITABLE = 1, 2, 2
 _NEEDED, _STRINGS, _RPATH, _RUNPATH = 1, 5, 15, 29
 _HEAD_BYTES_MAX: Final = 4 << 20
 """Symbols and relocations come first. With older linkers, all code is in the same segment."""
-_AROUND_BYTES: Final = 64 << 10
+AROUND_BYTES: Final = 64 << 10
 """The kernel reads this much on either side of a mapped page that a program touches."""
 _LIBRARIES_MAX: Final = 1000
 
@@ -71,7 +71,7 @@ def _parse(path: bytes) -> _Image:
     ranges = [(0, min(loaded[0][3], _HEAD_BYTES_MAX))]
     ranges += [(offset, offset + min(size, _HEAD_BYTES_MAX)) for flags, offset, _, size in loaded if flags & _WRITABLE]
     ranges += [(offset, offset + 1) for _, offset, _, _ in loaded]  # initializers begin the code, and finalizers end it
-    ranges = [(max(0, start - _AROUND_BYTES), stop + _AROUND_BYTES) for start, stop in ranges]
+    ranges = [(max(0, start - AROUND_BYTES), stop + AROUND_BYTES) for start, stop in ranges]
     search_path = b":".join(text for tag, text in named if tag != _NEEDED)
     return _Image(ranges, [text for tag, text in named if tag == _NEEDED], search_path)
 

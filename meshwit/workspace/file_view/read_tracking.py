@@ -142,7 +142,7 @@ class TaskRecord:
             return
         if seen.status is None:
             seen.dependence = max(seen.dependence, Dependence.STATUS)
-        if count >= POLLING_LOOKUPS and path in self._shown and self._is_poll_due(path) and not is_bytecode(path):
+        if count >= POLLING_LOOKUPS and path in self._shown and self._is_poll_due(path) and self._may_await(path):
             now = self._source.status(path, is_fresh=True)
             if not _is_same(now, self._shown[path]) and (now is None or seen.dependence >= Dependence.STATUS):
                 self.catch_up()
@@ -167,6 +167,11 @@ class TaskRecord:
         self._starts[thread] += 1
         if known_tools.LOCKERS.matches(name):
             self.observed.possible_locks.add(self.observed.folder)
+
+    def _may_await(self, path: bytes) -> bool:
+        """A task keeps looking up the folders above its files and its software, without waiting for them."""
+        needed = self.observed.folder, *(self.roots.software if self.roots else ())
+        return not (is_bytecode(path) or any((folder + b"/").startswith(path + b"/") for folder in needed))
 
     def _is_poll_due(self, path: bytes) -> bool:
         now = time.monotonic()

@@ -212,6 +212,7 @@ class RemoteFiles:
         if answer.is_complete:
             self._complete.add(folder)
         self._complete.update(answer.folders)
+        self._tried -= answer.folders.keys()  # the kernel keeps these names, so a later miss is a further import
         self._names |= {listed: (names, 0.0) for listed, names in answer.folders.items()}
 
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:

@@ -34,11 +34,12 @@ from meshwit.workspace.observations import ViewFaultKind
 _zstandard = lazy_module("zstandard")
 
 RUN_BLOCKS_MAX: Final = 8
-BUNDLE_BYTES: Final = RUN_BLOCKS_MAX * BLOCK_BYTES
+BUNDLES_IN_TRANSIT: Final = 3
+"""One is read, one is sent and one is stored. More would be smaller, and each query costs the leader time."""
 BUNDLED_FILES_MAX: Final = 100
-AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 8 << 20
+AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 9 << 20
 """The limit on prefetched bytes in transit for one step varies between these."""
-QUEUEING_S: Final = 0.1
+QUEUEING_S: Final = 0.15
 """The limit grows while bundles arrive sooner than this. A block that a task waits for queues behind them."""
 QUEUED_FILES_MAX: Final = 20_000
 NEIGHBOUR_S: Final = 10.0
@@ -137,7 +138,7 @@ class BlockFetcher:
 
     def _prefetch(self, demand: BlockDemand) -> None:
         while demand.queue and demand.in_transit < demand.in_transit_max:
-            runs, room = list[FileBlocks](), BUNDLE_BYTES
+            runs, room = list[FileBlocks](), demand.in_transit_max // BUNDLES_IN_TRANSIT
             while demand.queue and room > 0 and len(runs) < (BUNDLED_FILES_MAX if demand.has_bundles else 1):
                 if (run := next(demand.queue[0], None)) is None:
                     demand.queue.popleft()

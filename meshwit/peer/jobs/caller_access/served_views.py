@@ -115,8 +115,8 @@ class _ServedJob:
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
         return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
-    def note_modules(self, packed: bytes) -> None:
-        self._advisor.note_modules(unpack_loaded_files(packed))
+    def note_caller(self, packed: bytes) -> None:
+        self._advisor.note_caller(unpack_loaded_files(packed))
 
     def read_bundle(self, peer: PeerId, query: ReadBundle, neighbours: Set[str], *, is_remote: bool) -> ViewAnswer:
         referrals = self._holders.assign(peer, query.runs, neighbours - query.avoided)
@@ -225,7 +225,7 @@ class ServedViews:
             python = job.calling.view.python if job.calling and job.calling.view else ""
             served = await asyncio.to_thread(_ServedJob, self._me, folder, variables, self._own, python)
             if job.calling and job.calling.loaded_files:
-                await asyncio.to_thread(served.note_modules, job.calling.loaded_files)
+                await asyncio.to_thread(served.note_caller, job.calling.loaded_files)
             self._jobs.setdefault(job, served)
         return self._jobs[job]
 
