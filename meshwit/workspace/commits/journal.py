@@ -267,7 +267,7 @@ class FolderJournal:
         Args:
             always: sync the staged files even if it only adds them.
         """
-        staged = [self.folder / os.fsdecode(name) for name in transaction.list_unsynced()]
+        staged = (self.folder / os.fsdecode(name) for name in transaction.list_unsynced())
         if not transaction.only_adds:
             # Earlier additions may be the copies of what it deletes, and another process may have made them.
             markers = list_markers(self.path.parent, self.lock_path.stem, with_own=True)
@@ -435,8 +435,10 @@ class FolderJournal:
         return steps.notes
 
     def _remove_staged(self, staged: Iterable[bytes], *, keeps: bool) -> None:
+        folder = os.fsencode(self.folder)
         for name in staged:
-            if os.path.lexists(file := self.folder / os.fsdecode(name)):
+            if os.path.lexists(os.path.join(folder, name)):  # few are left, and a `Path` costs more than this call
+                file = self.folder / os.fsdecode(name)
                 if keeps:
                     with contextlib.suppress(OSError):
                         file.rename(os.fsdecode(self.name_kept_file(file.parent)))

@@ -369,8 +369,9 @@ class TransactionSteps:
 
     def _find(self, path: bytes) -> os.stat_result | None:
         """The status of a path. FUSE remembers other spellings of a name after it is gone, so a listing decides."""
-        file = self._file(path)
-        if (status := status_of(file)) and self._spellings[fold_name(os.fsdecode(path))] > 1:
+        status = status_of(os.path.join(os.fsencode(self._folder), path))
+        if status and self._spellings[fold_name(os.fsdecode(path))] > 1:
+            file = self._file(path)
             return status if fold_name(file.name) in map(fold_name, os.listdir(file.parent)) else None
         return status
 
