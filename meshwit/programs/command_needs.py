@@ -50,7 +50,7 @@ class CommandNeeds:
         operands: the paths that it names other than as the target of `>` or `>>`.
         programs: all words that it runs by name.
         outside_paths: all paths and patterns that it names outside the folder, or in their absolute form.
-        texts: its own, and those of its functions and scripts.
+        sources: its own, and those of its functions and scripts.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class CommandNeeds:
         self.programs: dict[str, None] = {}
         self.outside = ""
         self.outside_paths: set[str] = set()
-        self.texts: list[str] = []
+        self.sources: list[str] = []
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
         self._arguments = {str(place): value for place, value in enumerate(values[:9], 1)}
@@ -89,7 +89,7 @@ class CommandNeeds:
             name: self._environment[name] for name in re.findall(r"\$\{?#?(\w+)", code) if name in self._environment
         }
         self.variables |= used
-        self.texts.append(code)
+        self.sources.append(code)
         words = ShellScanner(used | self._arguments | {"PWD": str(self._folder)}).feed(code).words()
         for before, word in zip([Word(), *words], words, strict=False):
             self._take(word)

@@ -18,9 +18,7 @@ from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.input_trace import InputTrace
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import TaskObservations
-from meshwit.workspace.transient_contents import (
-    BundledParts,
-)
+from meshwit.workspace.transient_contents import BundledParts
 
 T = TypeVar("T")
 HOME_VARIABLE: Final = "MESHWIT_RUN_HOME"
@@ -150,6 +148,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         is_unguarded: it ran in a view on another device that does not notice connections to `localhost`.
         is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
         stalled_s: the part of `seconds` in which its view waited for files.
+        moved_bytes: of the files that its view has fetched from the caller's device, or returns to it.
     """
 
     exit_code: int = 0
@@ -176,6 +175,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     is_unguarded: bool = False
     is_borrowed: bool = False
     stalled_s: float = 0.0
+    moved_bytes: int = 0
     parts: BundledParts = {}
 
     @property

@@ -85,6 +85,7 @@ class PreparedRun(NamedTuple):
         append_only, overwritten: see `Attempt`.
         wants_cache, cache_by, requested_variables: see `CommandOptions`.
         named: the paths and patterns that its command names, which are data wherever they are.
+        sources: see `CommandNeeds`; only for the cache.
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
         title: names it in `meshwit explain`.
     """
@@ -108,6 +109,7 @@ class PreparedRun(NamedTuple):
     cache_by: str = ""
     requested_variables: Sequence[str] = ()
     named: Sequence[bytes] = ()
+    sources: Sequence[str] = ()
 
     @property
     def is_private(self) -> bool:
@@ -274,6 +276,7 @@ class CallerFolder:
             cache_by=options.cache_by,
             requested_variables=options.variables,
             named=self._list_named(needs),
+            sources=needs.sources if options.cache else (),
         )
 
     @cached_property

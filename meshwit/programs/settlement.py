@@ -46,9 +46,7 @@ from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
-from meshwit.workspace.transient_contents import (
-    restore_parts,
-)
+from meshwit.workspace.transient_contents import restore_parts
 from meshwit.workspace.wasted_work import WastedWork
 
 if TYPE_CHECKING:

@@ -30,7 +30,7 @@ from meshwit.programs.running_program import RunningProgram, read_errors
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths, list_instruction_sets
 from meshwit.system.mounting.launcher_client import LauncherLink, describe_obstacle
-from meshwit.workspace.entries import Content, ContentPacker
+from meshwit.workspace.entries import Content, ContentPacker, content_size
 from meshwit.workspace.file_view.availability import SWITCH_VARIABLE, NoViewError, ViewAccess
 from meshwit.workspace.file_view.caller_files import CallerFiles
 from meshwit.workspace.file_view.credentials import find_missing_path, map_local_paths
@@ -42,10 +42,7 @@ from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import find_roots
-from meshwit.workspace.transient_contents import (
-    TransientPacker,
-    list_parts,
-)
+from meshwit.workspace.transient_contents import TransientPacker, list_parts
 
 IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0
@@ -184,7 +181,9 @@ class _KeptView:
             view.on_fault = lambda: None
             if view.live:
                 view.live.finish(has_succeeded=not reply.failure, has_processes=False)
-            stalled_s = self._source.stalled_s if isinstance(self._source, RemoteFiles) else 0.0  # `finish` resets it
+            remote = self._source if isinstance(self._source, RemoteFiles) else None
+            # `finish` resets both.
+            stalled_s, fetched_bytes = (remote.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
             inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if job.runs <= REPORTED_RUNS:
@@ -195,6 +194,7 @@ class _KeptView:
             ViewFaultKind.SERVICE,
         ):
             self._discard()
+        contents = program.request.stdin, reply.stdout, *(change.content for change in changes.values())
         return msgspec.structs.replace(
             reply,
             changes=changes,
@@ -202,6 +202,7 @@ class _KeptView:
             observations=observed,
             inputs=inputs,
             stalled_s=stalled_s,
+            moved_bytes=fetched_bytes + sum(map(content_size, filter(None, contents))) if remote else 0,
             signal=0 if faulted.is_set() else reply.signal,
             is_unguarded=job.caller.device != _HOME and not view.intercepts_calls,
         )

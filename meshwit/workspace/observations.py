@@ -55,6 +55,11 @@ class FileStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return PathEntry(kind, None, self.mode & 0o777, self.size, self.modified_ns)
 
 
+def is_same_version(one: FileStatus | None, other: FileStatus | None) -> bool:
+    """Return whether two statuses show the same version of a path. None stands for an absent one."""
+    return one is other or (one and one.version) == (other and other.version)
+
+
 class Dependence(enum.IntEnum):
     """How much of a path can have influenced an attempt."""
 
@@ -221,7 +226,7 @@ def find_outdated(
     shared = set(observed.shared_folders)
     for path, seen in observed.paths.items():
         status = now.status(path)
-        if (status and status.version) != (seen.status and seen.status.version) or path in observed.revised:
+        if not is_same_version(status, seen.status) or path in observed.revised:
             short = observed.shorten(path)
             change = changes.get(short)
             is_known = path in shared or (change is not None and short in known.select(change.kind))

@@ -9,10 +9,11 @@ verified. Results that are cached, replicated or compared with a lender's never 
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, BinaryIO, Final, TypeAlias
 
 import msgspec
 
@@ -21,7 +22,15 @@ from meshwit.files.blob_store import BlobStore
 from meshwit.files.received_files import SMALL_BYTES_MAX
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import read_ownership
-from meshwit.workspace.entries import BundledContent, Content, ContentPacker, Entries, StoredContent, stored_content
+from meshwit.workspace.entries import (
+    BundledContent,
+    Content,
+    ContentPacker,
+    Entries,
+    StoredContent,
+    open_content,
+    stored_content,
+)
 
 BUNDLE_BYTES: Final = 2 << 20
 """Small files share blobs of this size. It is fixed, so that a file can refer to its bundle before that is full."""
@@ -63,6 +72,22 @@ class TransientPacker(ContentPacker):
 def _create_bundle(path: Path) -> None:
     with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
         file.truncate(BUNDLE_BYTES)
+
+
+class BundleReader:
+    """Opens the contents of an attempt. It keeps the latest bundle in memory, since that holds hundreds of files."""
+
+    def __init__(self) -> None:
+        self._name, self._bundle = "", b""
+
+    def open(self, content: Content, store: BlobSource) -> BinaryIO:
+        """See `open_content`."""
+        if not isinstance(content, BundledContent):
+            return open_content(content, store)
+        if content.hash != self._name:
+            with content.bind(store).open() as file:
+                self._name, self._bundle = content.hash, file.read(BUNDLE_BYTES)
+        return io.BytesIO(self._bundle[content.offset : content.offset + content.length])
 
 
 def list_parts(changes: Entries) -> BundledParts:

@@ -149,3 +149,27 @@ def test_shared_reads_are_offered_once_per_device(tmp_path):
         advisor.note_task([ask_for(tmp_path / name).file for name in ("model", ".netrc", own)])
     assert advisor.suggest_shared("den") == [ask_for(tmp_path / "model").file]
     assert advisor.suggest_shared("den") == []
+
+
+def test_a_package_is_offered_as_far_as_the_caller_has_loaded_it(tmp_path):
+    loaded = "used/__pycache__/a.pyc", "used/part/__pycache__/b.pyc", "used/secret/c.pyc", "other/__pycache__/d.pyc"
+    site = tmp_path / "site-packages"
+    for name in (*loaded, "used/tests/e.pyc"):
+        (site / name).parent.mkdir(parents=True, exist_ok=True)
+        (site / name).write_text(name)
+    advisor = PrefetchAdvisor(files := ExportedFiles(os.fsencode(tmp_path), {}, [site / "used/secret"]), b"")
+    advisor.note_caller({os.fsencode(site / name): [] for name in loaded})
+    folders, blocks = advisor.suggest_package("den", os.fsencode(site / "used"))
+    assert blocks == [ask_for(site / name).file for name in loaded[:2]]
+    statuses = files.add_folders(ViewAnswer(), folders).statuses
+    assert {path for path in statuses if path.endswith(b".pyc")} == {file.path for file in blocks}
+    assert advisor.suggest_package("den", os.fsencode(site / "used")) == (folders, [])
+
+
+def test_a_bundle_leaves_out_private_and_changed_files(tmp_path):
+    for name in (names := (".netrc", "changed", "plain")):
+        (tmp_path / name).write_text(name)
+    runs = [ask_for(tmp_path / name).file for name in names]
+    (tmp_path / "changed").write_text("another version")
+    files = ExportedFiles(os.fsencode(tmp_path), {"HOME": str(tmp_path)}, [])
+    assert list(files.read_runs(runs)) == [(runs[2], b"plain")]

@@ -237,6 +237,8 @@ class Leader(abc.ABC):
         if step.scheduler.assignments.duplicates:
             attempts = list_attempts(step, (item for item in numbers if item not in faults))
             self._count_dropped([batch for batch in attempts if batch.owner.peer != peer and batch.left == 1], now)
+        for run in runs.values() if runs else ():
+            step.scheduler.note_serving(peer, run.serving_s, run.seconds - run.stalled_s)
         recorded = step.record(peer, numbers, values, seconds, faults, now)
         if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)

@@ -97,6 +97,8 @@ class BatchAssignment:
             now: seconds.
         """
         forecast, placement = self._forecast, self._choice
+        if self.start_costs:
+            self.start_costs.review_burdens()
         forecast.update_totals(now, force=True)
         self._looked_at = now
         self.next_look = float("inf")

@@ -14,6 +14,8 @@ PATIENCE_MAX_S: Final = 10.0
 """The most by which peers that were only late can extend `silence_min_s`."""
 LINK_BYTES_PER_S: Final = 100e6
 """Assumed speed of a link."""
+SERVED_BYTES_PER_S: Final = 250e6
+"""What one core of the caller's device can read, encrypt and send, or receive and store."""
 
 
 class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -66,7 +66,7 @@ class Forecast:
 
     def pace_s(self, holder: Holder) -> float:
         """Seconds per unit of work on one slot. At another site, the link may supply the slots more slowly."""
-        pace_s = holder.rate.median_s * self.rates.mean_factor
+        pace_s = max(holder.rate.median_s * self.rates.mean_factor, holder.pace_min_s)
         if holder.path is None or not self.rates.measured:
             return pace_s
         if self.pending.count and self.pending.work > 0:

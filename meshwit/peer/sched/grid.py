@@ -167,6 +167,11 @@ class GridScheduler:
         """Apply the rules of `start_costs`, for a stream whose caller is on this device."""
         self._assignment.start_costs = StartCosts(self._forecast, self.assignments, home)
 
+    def note_serving(self, peer: PeerId, serving_s: float, work_s: float) -> None:
+        """Note what the files of a task have cost the caller's device, and how long the task itself has worked."""
+        if self._assignment.start_costs and (holder := self._holders.get(peer)):
+            self._assignment.start_costs.note_serving(holder, serving_s, work_s)
+
     def expect_silence(self, seconds: float) -> None:
         """Allow for workers that send nothing for this long."""
         self._stragglers.expect_silence(seconds)

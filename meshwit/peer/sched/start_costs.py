@@ -1,7 +1,7 @@
 """Allows for start-up in a caller's stream, whose items arrive a few at a time.
 
 Rates describe peers that are under way. Before that, a peer must start a process and load the caller's software, which
-can take longer than the whole job. Four rules keep this from delaying the job or idling the peer:
+can take longer than the whole job. These rules keep this from delaying the job or idling the peer:
 
 - **Home first.** A free slot on the caller's device gets an item, unless another peer is clearly faster.
 - **Recall.** An idle peer takes over a batch that has had a slot for a while without a result. Only the worker knows
@@ -9,6 +9,7 @@ can take longer than the whole job. Four rules keep this from delaying the job o
 - **Warm-up.** A peer's first task goes on after it has lost to a duplicate. It may be loading something, and killing
   its process would make the next task load that again.
 - **Trial.** A peer that seems too slow to get an item cannot correct that estimate, so it is given one now and then.
+- **Burden.** A peer gets no items while serving their files takes the caller's device longer than running them would.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ TRIAL_SPACING: Final = 20.0
 """Idle time before a trial, in tasks of that peer. If lower, a slow peer costs more than a twentieth of the time."""
 REFUTING_RATIO: Final = 3.0
 """A task that is this much shorter refutes an estimate. If lower, tasks of uneven length do so too."""
+BURDEN_SLOWDOWN: Final = 200.0
+"""A burden counts as this much slower than the caller's device. It exceeds the runs that a slot has waiting."""
 _PINNED: Final = Reason.ELSEWHERE, Reason.REPEATED, Reason.REQUEUED, Reason.RECALLED
 
 
@@ -44,6 +47,7 @@ class StartCosts:
     def __init__(self, forecast: Forecast, assignments: StepAssignments, home: PeerId) -> None:
         self._forecast, self._assignments, self._home = forecast, assignments, home
         self._drained_at = -math.inf
+        self._serving_s: dict[Holder, float] = {}
         self._deferred: list[tuple[float, Drop]] = []
 
     # --- home first ---------------------------------------------------------------------------------------------
@@ -129,6 +133,23 @@ class StartCosts:
             if items and any(holder.peer == drop.peer for holder in self._forecast.holders):
                 effects.append(Drop(drop.peer, items))
         return effects
+
+    # --- burden -------------------------------------------------------------------------------------------------
+
+    def note_serving(self, holder: Holder, serving_s: float, work_s: float) -> None:
+        """Note the costs of a task. One that has worked for longer was worth sending, however short the others are."""
+        if holder.peer != self._home and holder.rate.whole.count >= holder.slots:  # first tasks also fetch software
+            self._serving_s[holder] = serving_s if serving_s > work_s else 0.0
+        self.review_burdens()
+
+    def review_burdens(self) -> None:
+        """Decide again which peers are a burden. None is while the caller's device runs nothing itself."""
+        if not any(self._serving_s.values()) and not any(holder.pace_min_s for holder in self._serving_s):
+            return
+        home = next((holder for holder in self._forecast.working() if holder.peer == self._home), None)
+        home_s = self._forecast.pace_s(home) if home and home.rate.count else math.inf
+        for holder, serving_s in self._serving_s.items():
+            holder.pace_min_s = BURDEN_SLOWDOWN * home_s if serving_s > home_s else 0.0
 
     # --- trial --------------------------------------------------------------------------------------------------
 

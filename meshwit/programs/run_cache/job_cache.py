@@ -11,7 +11,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.files.blob_store import file_hash
-from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import HOME_VARIABLE, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_cache import run_store
 from meshwit.programs.run_cache.cache_modes import is_by_content
@@ -23,6 +22,7 @@ from meshwit.programs.run_cache.sharing import OwnDevices, SharedEntries
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
 from meshwit.system import SYSTEM
 from meshwit.workspace.attempt_log import CacheUse
+from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.input_trace import USABLE_FORMATS
@@ -46,6 +46,9 @@ class JobCache:
         self._scope = digest_of(self._path)[:_NAME_BYTES].hex()
         self._shared = SharedEntries(devices, self._scope, folder.store) if devices else None
         self._settings: dict[bytes, RunSettings] = {}
+        # Otherwise the first commit creates `~/.local`, which many programs have just found absent.
+        with contextlib.suppress(OSError):
+            undo_folder().mkdir(0o700, parents=True, exist_ok=True)
 
     def _make_key(self, request: RunRequest) -> str:
         terms = request.attachment
@@ -148,12 +151,11 @@ class JobCache:
         if obstacle := _find_obstacle(request, reply):
             return obstacle
         assert reply.observations is not None
-        needs = CommandNeeds(os.fsdecode(request.command), self._folder.folder, self._environment, run.values)
-        named_variables = find_session_names(b" ".join(map(os.fsencode, (*needs.texts, *run.requested_variables))))
+        named_variables = find_session_names(b" ".join(map(os.fsencode, (*run.sources, *run.requested_variables))))
         try:
             by_content = is_by_content(run.cache_by, self._environment)
             found = RunDependencies(request, reply, kinds, is_by_content=by_content)
-            return found.find_obstacle(set(re.findall(r"[\w-]+", " ".join(needs.texts)))) or CachedRun(
+            return found.find_obstacle(set(re.findall(r"[\w-]+", " ".join(run.sources)))) or CachedRun(
                 key=self._make_key(request),
                 settings=self._find_settings(request).summarize(named_variables),
                 paths=found.list_paths(),

@@ -47,6 +47,7 @@ from meshwit.workspace.entries import (
     describe_status,
     open_content,
 )
+from meshwit.workspace.observations import is_same_version
 from meshwit.workspace.paths import (
     check_inside,
     display_path,
@@ -56,9 +57,7 @@ from meshwit.workspace.paths import (
     parents,
     status_of,
 )
-from meshwit.workspace.transient_contents import (
-    remove_transient,
-)
+from meshwit.workspace.transient_contents import remove_transient
 
 _file_locks = lazy_module("meshwit.system.mounting.file_locks")  # it exists only on Linux
 
@@ -257,7 +256,7 @@ class Destination:
         """See `find_contested`."""
         file, observed = self._folder / os.fsdecode(path), attempt.observations
         now, seen = find_version(os.fsencode(file)), observed and observed.paths.get(observed.lengthen(path))
-        if seen and (seen.status and seen.status.version) != (now and now.version):
+        if seen and not is_same_version(seen.status, now):
             return True
         is_file = now is not None and stat.S_ISREG(now.mode)
         return is_file and is_open_for_writing(file) and not SYSTEM.is_on_network(file.parent)

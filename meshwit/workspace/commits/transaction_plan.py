@@ -27,12 +27,10 @@ from meshwit.workspace.commits.transactions import (
     free_names,
 )
 from meshwit.workspace.commits.validation import Attempt, CurrentPath, FileAction
-from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status, open_content
+from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status
 from meshwit.workspace.folder_listing import staging_name
 from meshwit.workspace.paths import display_path, parents, status_of
-from meshwit.workspace.transient_contents import (
-    link_transient,
-)
+from meshwit.workspace.transient_contents import BundleReader, link_transient
 
 
 class StagedFile(NamedTuple):
@@ -59,6 +57,7 @@ class TransactionPlan:
         self._vacated: set[bytes] = set()
         self._made: set[bytes] = set()
         self._spares: dict[bytes, bytes] = {}
+        self._bundles = BundleReader()
 
     def add(self, actions: dict[bytes, FileAction]) -> None:
         changes = self._attempt.changes
@@ -148,7 +147,7 @@ class TransactionPlan:
         elif not is_append and change.mode & MODE_FOR_SYNC and link_transient(change.content, store, file):
             sync_paths([file])  # that is due within a second anyway, and saves reading it for a checksum
         else:
-            with open_content(change.content, store) as content:
+            with self._bundles.open(change.content, store) as content:
                 checksum = _copy_content(content, file)
         if is_append:
             step = Appended(path, spare, now.size, now.modified_ns, file.stat().st_size, checksum or 0)

@@ -34,6 +34,7 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
     by_names = classify_by_names()
     first_names: dict[ViewNode, bytes] = {}
     walked = sorted(layer.walk(), key=lambda found: found[0] != found[1].origin)
+    # The caller stages files in the order of their paths, and so reads each bundle once.
     walked = [(path, node) for path, node in walked if not record.observed.is_live(path)]
     name_counts = Counter(node for _, node in walked)
     for path, node in walked:
@@ -96,7 +97,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
     content.make_whole(layer.source)
     content.resize(node.size)
     content.is_pending = False
-    if content.count_holes() > HOLE_BYTES_MAX:
+    if node.size > HOLE_BYTES_MAX and content.count_holes() > HOLE_BYTES_MAX:
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"made the sparse file {display_path(path)}")
     if not node.handles:
         content.close()

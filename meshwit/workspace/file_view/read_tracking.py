@@ -31,6 +31,7 @@ from meshwit.workspace.observations import (
     TaskObservations,
     ViewFault,
     ViewFaultKind,
+    is_same_version,
 )
 from meshwit.workspace.path_kinds import PathKind, PathKinds, PathRoots
 from meshwit.workspace.paths import is_bytecode, is_code
@@ -126,7 +127,7 @@ class TaskRecord:
     def _observe(self, path: bytes, status: FileStatus | None) -> Observation:
         self._shown[path] = status
         seen = self.observed.paths.setdefault(path, Observation(status))
-        if not _is_same(seen.status, status):
+        if not is_same_version(seen.status, status):
             self.observed.revised.add(path)
         return seen
 
@@ -144,7 +145,7 @@ class TaskRecord:
             seen.dependence = max(seen.dependence, Dependence.STATUS)
         if count >= POLLING_LOOKUPS and path in self._shown and self._is_poll_due(path) and self._may_await(path):
             now = self._source.status(path, is_fresh=True)
-            if not _is_same(now, self._shown[path]) and (now is None or seen.dependence >= Dependence.STATUS):
+            if not is_same_version(now, self._shown[path]) and (now is None or seen.dependence >= Dependence.STATUS):
                 self.catch_up()
 
     def extend_absence(self, path: bytes) -> bool:
@@ -186,7 +187,7 @@ class TaskRecord:
         if not self.is_live:
             seen = self.observed.paths.get(path) or self._observe(path, status)
             seen.dependence = max(seen.dependence, dependence)
-            if dependence is Dependence.CONTENT and status and not _is_same(seen.status, status):
+            if dependence is Dependence.CONTENT and status and not is_same_version(seen.status, status):
                 self.observed.revised.add(path)
 
     def list_names(self, path: bytes, thread: int | None) -> FolderNames:
@@ -266,10 +267,6 @@ class TaskRecord:
         """Note why the attempt does not count."""
         self._on_use()
         self.observed.fault = self.observed.fault or fault
-
-
-def _is_same(one: FileStatus | None, other: FileStatus | None) -> bool:
-    return one is other or (one and one.version) == (other and other.version)
 
 
 def _name_program(thread: int) -> list[bytes]:

@@ -29,7 +29,7 @@ from meshwit.workspace.file_view.private_memory import MEMORY_PROBE
 from meshwit.workspace.file_view.queries import FolderNames, join_path
 from meshwit.workspace.file_view.write_layer import refuse
 from meshwit.workspace.input_trace import TRACE_FORMAT, FirstWrite, InputTrace, TracedListing, TracedPath, TracedProgram
-from meshwit.workspace.observations import FileStatus
+from meshwit.workspace.observations import FileStatus, is_same_version
 from meshwit.workspace.path_kinds import PathKind
 from meshwit.workspace.paths import display_path
 
@@ -109,7 +109,7 @@ class TracingFilesystem(ViewFilesystem):
         if (traced := self._trace.paths.get(path)) is None:
             traced = self._trace.paths[path] = TracedPath(status)
             self._grow(_PATH_BYTES + len(path))
-        elif (status and status.version) != (traced.status and traced.status.version):
+        elif not is_same_version(status, traced.status):
             kind = self._layer.record.classify(path)
             if kind in (PathKind.DATA, PathKind.SOFTWARE):
                 self._give_up(f"used {display_path(path)}, which changed meanwhile")

@@ -27,6 +27,8 @@ class Device:
     score: float = 1.0
     ready_at: float = 0.0
     first_s: float = 0.0
+    return_s: float = 0.0
+    serving_s: float = 0.0
     reports_early: bool = False
     """It reports a batch as begun while it still loads it."""
     queue: list = field(default_factory=list)
@@ -102,11 +104,15 @@ class Caller:
         if item in self.devices[name].running:
             self.devices[name].running.remove(item)
             self.done_by[name] += 1
-            self._tell(self.scheduler.finished, name, [item], [seconds])
-            if self._unsent:
-                self._unsent -= 1
-                self._tell(self.scheduler.append, 1, None)
-            self._work(name)
+            self._after(self.devices[name].return_s, self._report, name, item, seconds)
+            self._after(0.0, self._work, name)
+
+    def _report(self, name, item, seconds):
+        self.scheduler.note_serving(name, self.devices[name].serving_s, seconds)
+        self._tell(self.scheduler.finished, name, [item], [seconds])
+        if self._unsent:
+            self._unsent -= 1
+            self._tell(self.scheduler.append, 1, None)
 
 
 @pytest.mark.parametrize("duplicates", [False, True])
@@ -192,3 +198,17 @@ def test_every_call_runs_once_in_a_random_mesh(seed):
         for name in (choose(["home", "a"]), "b", "c")
     }
     assert Caller(**devices).map(12, rounds=5, window=choose([1, 3, 64])).done_by.total() == 60
+
+
+def test_a_result_travels_while_the_next_task_runs():
+    """Without the overlap, the other device would need 3 s for each call, and the job 120 s."""
+    caller = Caller(home=Device(2.0), other=Device(2.0, return_s=1.0)).map(100)
+    assert caller.now < 105
+
+
+@pytest.mark.parametrize(
+    ("home_s", "other_s", "is_used"), [(0.1, 0.1, False), (0.5, 0.1, True), (0.1, 0.5, True)], ids=str
+)
+def test_a_device_is_not_used_if_serving_it_costs_more_than_its_tasks(home_s, other_s, is_used):
+    done = Caller(home=Device(home_s), other=Device(other_s, serving_s=0.2)).map(300).done_by["other"]
+    assert done > 40 if is_used else done <= 4

@@ -13,6 +13,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.leader.progress.time_ledger import ReportOrigin, TaskTime
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.sched.assignments import GivenBatch
+from meshwit.peer.sched.config import SERVED_BYTES_PER_S
 
 
 class RunTime(msgspec.Struct, frozen=True):
@@ -20,6 +21,12 @@ class RunTime(msgspec.Struct, frozen=True):
 
     seconds: float = 0.0
     stalled_s: float = 0.0
+    moved_bytes: int = 0
+
+    @property
+    def serving_s(self) -> float:
+        """The processor time that the caller's device has spent on the run's files."""
+        return max(0, self.moved_bytes) / SERVED_BYTES_PER_S
 
 
 def read_run_times(numbers: Sequence[int], values: Sequence[Any]) -> dict[int, RunTime]:
@@ -72,9 +79,8 @@ def list_task_times(
         seconds_max -= task_s
         run = runs.get(number, RunTime(task_s))
         run_s = _bound(run.seconds, task_s)
-        tasks.append(
-            TaskTime(1, task_s, number in counted, task_s - run_s, _bound(run.stalled_s, run_s), key_of(number))
-        )
+        stalled_s = _bound(run.stalled_s, run_s)
+        tasks.append(TaskTime(1, task_s, number in counted, task_s - run_s, stalled_s, key_of(number), run.serving_s))
     return tasks
 
 

@@ -17,6 +17,8 @@ SAMPLES_MIN: Final = 3
 """With fewer, a device's pace cannot be told from the size of its items."""
 SLOW_FIRST_FACTOR: Final = 2.0
 """A first task is slow if it takes this much longer than every later one. If lower, ordinary variation counts."""
+SERVING_SHARE_MAX: Final = 0.4
+"""A peer takes less than half of a core from a task that needs all of it."""
 _SPANS_MAX: Final = 256
 
 
@@ -134,12 +136,13 @@ class StepSamples:
     Attributes:
         busy: when any slot had one of its tasks; `slot_s` is the sum over the slots.
         home_slots: the most that the leading device has granted.
+        serving_s: what the files of the others have cost that device, and so have slowed its own tasks.
     """
 
     def __init__(self) -> None:
         self.devices: defaultdict[str, DeviceSamples] = defaultdict(DeviceSamples)
         self.busy = BusyTime()
-        self.slot_s = 0.0
+        self.slot_s = self.serving_s = 0.0
         self.home_slots = 1
 
     def estimate(self, home: str) -> SoloEstimate | None:
@@ -149,12 +152,14 @@ class StepSamples:
         others = {name: sums for name, samples in self.devices.items() if (sums := samples.total()).count}
         if (own := others.pop(home, None)) is None:
             return None
+        variance = _pool_variance(own, others.values())
+        own.work_s -= min(self.serving_s, own.work_s * SERVING_SHARE_MAX)
         moved_units = sum(sums.units for sums in others.values())
         moved_items = sum(sums.items for sums in others.values())
         later = self.devices[home].later
         total_s = own.work_s + own.overhead_s + own.pace * moved_units
         total_s += moved_items * later.overhead_s / max(1, later.items)
-        variance = _pool_variance(own, others.values()) * (moved_units**2 / max(own.units, 1e-12) + moved_units)
+        variance *= moved_units**2 / max(own.units, 1e-12) + moved_units
         error_s = own.pace * math.sqrt(max(0.0, variance)) + self._find_doubt_s(home)
         slots = self._count_usable_slots(own.items + moved_items)
         return SoloEstimate(total_s / slots - self.busy.seconds, error_s / slots)

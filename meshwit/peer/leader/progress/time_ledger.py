@@ -36,6 +36,7 @@ class TaskTime(NamedTuple):
     Attributes:
         seconds: includes `setup_s` around a program, and the `stalled_s` in which that waited for files.
         key: names a run. If it is reported again, its caller has discarded this attempt.
+        serving_s: see `RunTime`.
     """
 
     items: int
@@ -44,6 +45,7 @@ class TaskTime(NamedTuple):
     setup_s: float = 0.0
     stalled_s: float = 0.0
     key: Hashable = None
+    serving_s: float = 0.0
 
 
 class ReportOrigin(NamedTuple):
@@ -211,6 +213,7 @@ class TimeLedger:
         if samples is not None and origin.step is not None:
             sample = Sample(task.items, task.items * origin.units, work_s, wait_s + task.setup_s, is_first)
             samples.add(sample)
+            self._steps[origin.step].serving_s += task.serving_s
             if task.key is not None:
                 self._revocable[task.key] = origin.step, sample, repeat
             if len(self._revocable) > _REVOCABLE_MAX:
