@@ -62,6 +62,7 @@ def test_workers_pass_on_what_the_caller_has_sent():
         (shell := desk.shell("job"))("head -c 30000000 /dev/urandom > shared")
         assert 30e6 < count_sent(3) < 45e6
         for device in desk.devices[1:]:  # they cannot reach each other any more
+            device.host.run(["ip", "-6", "address", "flush", "dev", "eth0"])
             for other in desk.devices[1:]:
                 if other is not device:
                     device.host.run(["ip", "route", "add", "unreachable", other.host.address])

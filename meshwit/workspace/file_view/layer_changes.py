@@ -33,8 +33,8 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
     changes = {path: ABSENT_ENTRY for path in layer.vacated if not record.observed.is_live(path)}
     by_names = classify_by_names()
     first_names: dict[ViewNode, bytes] = {}
-    walked = sorted(layer.walk(), key=lambda found: found[0] != found[1].origin)
     # The caller stages files in the order of their paths, and so reads each bundle once.
+    walked = sorted(layer.walk(), key=lambda found: (found[0] != found[1].origin, found[0]))
     walked = [(path, node) for path, node in walked if not record.observed.is_live(path)]
     name_counts = Counter(node for _, node in walked)
     for path, node in walked:
