@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from meshwit.peer.timers.ticks import next_tick
 from meshwit.files.unpacked_modules import retire_unused_modules
+from meshwit.peer.timers.ticks import next_tick
 from meshwit.workspace.interrupted_runs import remove_abandoned_folders
 from meshwit.workspace.paths import remove_tree
 

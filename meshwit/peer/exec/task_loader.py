@@ -25,6 +25,7 @@ from meshwit.files.blob_store import BlobStore
 from meshwit.files.live_output import SCRATCH_FOLDERS
 from meshwit.files.output_capture import Capture
 from meshwit.files.overwrite_protection import RunStart
+from meshwit.files.unpacked_modules import ABOVE, MODULES, unpack_modules
 from meshwit.lazy import lazy_module
 from meshwit.model.job_variables import CallerEnvironment, adopt_variables
 from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
@@ -45,7 +46,6 @@ from meshwit.pycall.worker.import_effects import ImportEffects
 from meshwit.pycall.worker.loaded_code import LoadedCode
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
-from meshwit.files.unpacked_modules import ABOVE, MODULES, unpack_modules
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
 

@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import meshwit
 from meshwit.blob import BlobSource
+from meshwit.files.unpacked_modules import ABOVE
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
 from meshwit.outcome import PickledError
@@ -39,7 +40,6 @@ from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.running_task import RunningTask
-from meshwit.files.unpacked_modules import ABOVE
 from meshwit.system.network_mounts import list_network_mounts
 
 if TYPE_CHECKING:

@@ -22,6 +22,7 @@ import msgspec
 
 import meshwit
 from meshwit.environments.caller import package_folders
+from meshwit.files.unpacked_modules import ABOVE, MODULES
 from meshwit.model.job_variables import describes_session
 from meshwit.outcome import PickledError
 from meshwit.pycall.call_inputs import InputLedger
@@ -33,7 +34,6 @@ from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, USES, ForeignFileEr
 from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_ctypes_use
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError
-from meshwit.files.unpacked_modules import ABOVE, MODULES
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import known_tools
 from meshwit.workspace.file_view.call_protocol import CallStamps
