@@ -34,6 +34,7 @@ from meshwit.pycall.pickling.call_pickles import (
     with_short_head,
 )
 from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
+from meshwit.pycall.reused_results import ReusedResults
 from meshwit.requirements.allowed_functions import PLAIN
 
 RECORDED_BYTES_MAX: Final = 256 * 1024
@@ -45,6 +46,7 @@ NO_PICKLE: Final = (
     "this device runs arbitrary code only for its owner, who can claim both devices with `meshwit mine`, or "
     "allow it to all members, with `meshwit up --sandbox` or `meshwit up --allow-pickle`"
 )
+_reused_results: Final = ReusedResults()
 
 
 class Python(Controller):
@@ -76,6 +78,10 @@ class Python(Controller):
             head, results = with_short_head(*pickled_result(run_call(call, buffers or (), code)))
             # Copy: results are sent after later calls, which may overwrite the same array.
             most, copy = (ALONE_BYTES_MAX, snapshot_buffer) if context.for_program else (math.inf, bytes)
+            if context.for_program and context.is_remote and context.own:
+                _reused_results.note_call(
+                    buffers or (), (part for part in results if part.nbytes <= most), context.blobs
+                )
             return True, head, [context.blobs.put(part) if part.nbytes > most else copy(part) for part in results]
         except BaseException as reason:
             if isinstance(reason, CallWithdrawn) or not (context.for_program or isinstance(reason, Exception)):

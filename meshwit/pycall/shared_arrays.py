@@ -9,13 +9,14 @@ from __future__ import annotations
 import shutil
 import threading
 import zlib
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
 from meshwit.lazy import lazy_module
+from meshwit.pycall.reused_results import REUSED_BYTES_MIN
 
 if TYPE_CHECKING:
     import numpy as np
@@ -51,6 +52,13 @@ class SharedArrays:
         self._blobs = blobs
         self._lock = threading.Lock()
         self._known: OrderedDict[tuple[int, int], _Known] = OrderedDict()
+        self._results: deque[int] = deque(maxlen=REMEMBERED_MAX)
+
+    def note_result(self, buffers: Sequence[Any]) -> None:
+        """Note the buffers of a result that another device may have kept; see `reused_results`."""
+        for buffer in buffers:
+            if not isinstance(buffer, Blob) and len(buffer) >= REUSED_BYTES_MIN:
+                self._results.append(_sample(np.frombuffer(buffer, np.uint8)))
 
     def share(self, calls: Sequence[list[Any]]) -> None:
         """Replace shared buffers with blobs in calls submitted together."""
@@ -80,7 +88,7 @@ class SharedArrays:
             blob = known.blob if known is not None else None
             comes_again = known is not None and known.sample == sample
             if not (blob is not None and comes_again and self._is_current(blob, data)):
-                wanted = is_repeated or comes_again or buffer.nbytes > ALONE_BYTES_MAX
+                wanted = is_repeated or comes_again or buffer.nbytes > ALONE_BYTES_MAX or sample in tuple(self._results)
                 blob = self.put(buffer) if wanted else None
             self._known[key] = _Known(sample, blob)
             if len(self._known) > REMEMBERED_MAX:

@@ -14,6 +14,19 @@ WRITERS = {
     "many": "seq 900000 | split -b 9k -a 4; ln xaawa linked; touch empty; seq 200000 >> log",
     "replacing": "seq 200000 > old; seq 300000 > new; mv new log",
 }
+CHAIN = """
+import meshwit, numpy as np
+with meshwit.Executor(requires="not home") as executor:
+    value = executor.submit(lambda: np.arange({size}))
+    for _ in range(6):
+        value = executor.submit(lambda array: array + 1, {argument})
+    value.result()[5000] = -1  # the other device must not use its copy any more
+    assert executor.submit(lambda array: (array[0], array.min()), value).result() == (6, -1)
+"""
+
+
+def count_sent_bytes(desk):
+    return int(desk.caller.host.run(["cat", "/sys/class/net/eth0/statistics/tx_bytes"]))
 
 
 def list_blobs(device):
@@ -50,13 +63,21 @@ def test_a_large_output_inherits_from_its_folder(away, setup):
 
 
 @long
+@pytest.mark.parametrize(("argument", "size"), [("value", 2_000_000), ("value.result()", 3_000_000)])
+def test_a_device_is_not_sent_what_it_has_just_made(away, desk, argument, size):
+    away(f"python -c '{CHAIN.format(size=10_000, argument=argument)}'")  # this sends the software
+    before = count_sent_bytes(desk)
+    away(f"python -c '{CHAIN.format(size=size, argument=argument)}'")
+    assert count_sent_bytes(desk) - before < 2 * 8 * size
+
+
+@long
 def test_workers_pass_on_what_the_caller_has_sent():
     def count_sent(workers):
-        counter = ["cat", "/sys/class/net/eth0/statistics/tx_bytes"]
-        expected, before = shell("touch shared; cksum < shared").stdout, int(desk.caller.host.run(counter))
+        expected, before = shell("touch shared; cksum < shared").stdout, count_sent_bytes(desk)
         done = shell(f"each --requires 'not home' 'sleep 5; cksum < shared; :' ::: {{1..{workers}}}")
         assert done.stdout == expected * workers and done.stderr.count(" on d") >= workers
-        return int(desk.caller.host.run(counter)) - before
+        return count_sent_bytes(desk) - before
 
     with desk_of(4, "--slots", "1", variables=NO_RECALL) as desk:
         (shell := desk.shell("job"))("head -c 30000000 /dev/urandom > shared")

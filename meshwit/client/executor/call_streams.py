@@ -204,6 +204,7 @@ class CallStreams:
         self._bundles = BufferBundles(self._blobs, self._arrays.put)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
         self._codec = installed().codec(self._blobs.wire_type())
+        self._has_other_members = False
         self._shared = SharedFunctions()
         self._broken = ""
         self._closed = False
@@ -444,7 +445,7 @@ class CallStreams:
         stream.hint = form.hint
         stream.tasks_max, stream.limit = self.tasks_max or stream.tasks_max, self._limit
         if form.activity == PICKLED.activity:
-            stream.convert = _unpickle
+            stream.convert = partial(_unpickle, arrays=self._arrays) if self._has_other_members else _unpickle
             stream.fault = self._task_exception
             if choose_route(CallPattern.SINGLE, self._pool, needs.retries) is CallRoute.DIRECT:
                 stream.shortcut = DirectCalls(stream, partial(self._open_local_stream, form, needs, snapshot))
@@ -486,7 +487,8 @@ class CallStreams:
             if self.sent_python is not None:
                 python, view = self.sent_python, None
             calling = msgspec.structs.replace(calling, python=python, view=view, local_paths=self.local_paths)
-            if view is not None and len(members) > 1:
+            self._has_other_members = len(members) > 1
+            if view is not None and self._has_other_members:
                 calling = msgspec.structs.replace(calling, loaded_files=pack_loaded_files())
         if self._peer is None:
             return session.stream(
@@ -582,11 +584,13 @@ def _failed_future(reason: Exception) -> Future[Any]:
     return future
 
 
-def _unpickle(outcome: Any) -> Any:
+def _unpickle(outcome: Any, arrays: SharedArrays | None = None) -> Any:
     """The value of a pickled call. Raises the exception of the function."""
     if len(outcome) == 2:  # see `allowed_functions.PLAIN`
         return plain_value(outcome[1])
     good, head, buffers = outcome
+    if arrays is not None:
+        arrays.note_result(buffers)
     value = loaded(head, buffers)
     if good:
         return value
