@@ -12,6 +12,7 @@ import shutil
 import statistics
 import sys
 from collections.abc import Sequence
+from functools import partial
 
 from benchmarks.speedup.hosts import Hosts, open_hosts
 from benchmarks.speedup.workloads import WORKLOADS, Workload
@@ -70,6 +71,16 @@ def measure_round(hosts: Hosts, workload: Workload, scale: int, *, with_rivals: 
     return seconds
 
 
+def measure_cold(hosts: Hosts, workload: Workload, scale: int) -> dict[str, float]:
+    """Return only the two columns that show the share of a first job."""
+    data = Dataset(hosts, workload, scale)
+    seconds = {"two cores": data.measure(workload.usual, cores=2)}
+    with hosts.second_host():
+        seconds["two hosts, first"] = data.measure(workload.meshwit)
+    shutil.rmtree(data.shell.folder)
+    return seconds
+
+
 def print_row(cells: Sequence[str]) -> None:
     print(f"| {' | '.join(cells)} |", flush=True)
 
@@ -82,21 +93,20 @@ def main() -> None:
     parser.add_argument("--mbit", type=int, default=1000)
     parser.add_argument("--round-trip-ms", type=int, default=0)
     parser.add_argument("--rivals", action=argparse.BooleanOptionalAction, default=True)
+    parser.add_argument("--cold", action="store_true", help="compare only the first job on two hosts with two cores")
     options, rows = parser.parse_args(), []
     if unknown := set(options.workloads) - WORKLOADS.keys():
         parser.error(f"there is no workload {min(unknown)}")
+    measure = measure_cold if options.cold else partial(measure_round, with_rivals=options.rivals)
     print_row(["seconds", *COLUMNS])
     print_row(["---"] * (1 + len(COLUMNS)))
     with open_hosts(options.mbit, options.round_trip_ms) as hosts:
         for name in options.workloads or WORKLOADS:
-            rounds = [
-                measure_round(hosts, WORKLOADS[name], options.scale, with_rivals=options.rivals)
-                for _ in range(options.rounds)
-            ]
+            rounds = [measure(hosts, WORKLOADS[name], options.scale) for _ in range(options.rounds)]
             rows.append({column: statistics.median(one[column] for one in rounds) for column in rounds[0]})
             print_row([name, *(f"{rows[-1][column]:.1f}" if column in rows[-1] else "" for column in COLUMNS)])
     for title, (above, below) in RATIOS.items():
-        if ratios := [row[above] / row[below] for row in rows if above in row]:
+        if ratios := [row[above] / row[below] for row in rows if above in row and below in row]:
             print(f"{title}: {statistics.geometric_mean(ratios):.2f}, from {min(ratios):.2f} to {max(ratios):.2f}")
 
 

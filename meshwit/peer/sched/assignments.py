@@ -112,7 +112,7 @@ class Holder:
         is_starting: since then, it has returned a batch that it could not begin.
         is_on_trial: since then, it has got an item only to measure its speed again.
         return_s: how long its results take to arrive after their tasks have ended, as with large outputs.
-        pace_min_s: its tasks count as at least this long; see the burden in `start_costs`.
+        is_burden: it gets items only on trial; see `start_costs`.
     """
 
     __slots__ = (
@@ -121,10 +121,10 @@ class Holder:
         "frozen",
         "heard_at",
         "index",
+        "is_burden",
         "is_on_trial",
         "is_starting",
         "last_given_at",
-        "pace_min_s",
         "path",
         "peer",
         "queue",
@@ -152,8 +152,8 @@ class Holder:
         self.free_at: list[float] | None = None
         self.first_given_at, self.last_given_at = float("inf"), now
         self.result_at = _EVER
-        self.return_s = self.pace_min_s = 0.0
-        self.is_starting = self.is_on_trial = False
+        self.return_s = 0.0
+        self.is_starting = self.is_on_trial = self.is_burden = False
 
     @property
     def idle_slots(self) -> int:

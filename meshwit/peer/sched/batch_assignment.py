@@ -75,6 +75,8 @@ class BatchAssignment:
     def assign_to_reporter(self, holder: Holder, now: float) -> tuple[list[Effect], bool]:
         """Return more batches for a peer that just reported, and whether a scan of all peers is due."""
         forecast, placement = self._forecast, self._choice
+        if self.start_costs:
+            self.start_costs.review_burdens(now)
         forecast.update_totals(now)
         effects: list[Effect] = []
         while forecast.pending.count and placement.has_room(holder):
@@ -98,7 +100,7 @@ class BatchAssignment:
         """
         forecast, placement = self._forecast, self._choice
         if self.start_costs:
-            self.start_costs.review_burdens()
+            self.start_costs.review_burdens(now)
         forecast.update_totals(now, force=True)
         self._looked_at = now
         self.next_look = float("inf")
@@ -108,7 +110,8 @@ class BatchAssignment:
         while self.start_costs and (home := self.start_costs.choose_home(now)):
             effects.append(self._pin_next(home, Reason.HOME, now))
         holders = sorted(
-            (each for each in forecast.working() if placement.has_room(each)), key=lambda each: each.rate.median_s
+            (each for each in forecast.working() if placement.has_room(each)),
+            key=lambda each: forecast.pace_s(each) * mean_work + each.return_s,
         )
         turn = holders
         while turn and forecast.pending.count:

@@ -44,7 +44,9 @@ class BatchChoice:
 
     def has_room(self, holder: Holder) -> bool:
         """True if the peer may get another batch."""
-        return not holder.frozen and len(holder.running) + len(holder.queue) < self.ahead(holder) * holder.slots
+        if holder.frozen or holder.is_burden:
+            return False
+        return len(holder.running) + len(holder.queue) < self.ahead(holder) * holder.slots
 
     def ahead(self, holder: Holder) -> int:
         """Batches per slot of a peer: a running one, and usually a waiting one."""

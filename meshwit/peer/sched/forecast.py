@@ -62,11 +62,11 @@ class Forecast:
             self._summed_at = now
             working = [each for each in self.holders if not each.frozen]
             self.slots = sum(each.slots for each in working)
-            self.speed = sum(each.slots / self.pace_s(each) for each in working)
+            self.speed = sum(each.slots / self.pace_s(each) for each in working if not each.is_burden)
 
     def pace_s(self, holder: Holder) -> float:
         """Seconds per unit of work on one slot. At another site, the link may supply the slots more slowly."""
-        pace_s = max(holder.rate.median_s * self.rates.mean_factor, holder.pace_min_s)
+        pace_s = holder.rate.median_s * self.rates.mean_factor
         if holder.path is None or not self.rates.measured:
             return pace_s
         if self.pending.count and self.pending.work > 0:
@@ -190,7 +190,7 @@ class Forecast:
         mean = self.pending.work / self.pending.count
         wanted = self.pending.count
         for other in self.working():
-            if other is holder:
+            if other is holder or other.is_burden:
                 continue
             task_s = mean * self.pace_s(other)
             for free in self.free_at(other, now):

@@ -15,6 +15,7 @@ can take longer than the whole job. These rules keep this from delaying the job 
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -32,8 +33,8 @@ TRIAL_SPACING: Final = 20.0
 """Idle time before a trial, in tasks of that peer. If lower, a slow peer costs more than a twentieth of the time."""
 REFUTING_RATIO: Final = 3.0
 """A task that is this much shorter refutes an estimate. If lower, tasks of uneven length do so too."""
-BURDEN_SLOWDOWN: Final = 200.0
-"""A burden counts as this much slower than the caller's device. It exceeds the runs that a slot has waiting."""
+BURDEN_TASKS: Final = 2
+"""This many tasks in a row make a peer a burden. A single one may just have had a large file."""
 _PINNED: Final = Reason.ELSEWHERE, Reason.REPEATED, Reason.REQUEUED, Reason.RECALLED
 
 
@@ -47,7 +48,7 @@ class StartCosts:
     def __init__(self, forecast: Forecast, assignments: StepAssignments, home: PeerId) -> None:
         self._forecast, self._assignments, self._home = forecast, assignments, home
         self._drained_at = -math.inf
-        self._serving_s: dict[Holder, float] = {}
+        self._costly: dict[Holder, deque[float]] = {}
         self._deferred: list[tuple[float, Drop]] = []
 
     # --- home first ---------------------------------------------------------------------------------------------
@@ -138,18 +139,23 @@ class StartCosts:
 
     def note_serving(self, holder: Holder, serving_s: float, work_s: float) -> None:
         """Note the costs of a task. One that has worked for longer was worth sending, however short the others are."""
-        if holder.peer != self._home and holder.rate.whole.count >= holder.slots:  # first tasks also fetch software
-            self._serving_s[holder] = serving_s if serving_s > work_s else 0.0
-        self.review_burdens()
+        if serving_s <= work_s:
+            self._costly.pop(holder, None)
+            holder.is_burden = False
+        elif holder.rate.whole.count >= holder.slots:  # first tasks also fetch software
+            self._costly.setdefault(holder, deque(maxlen=BURDEN_TASKS)).append(serving_s)
 
-    def review_burdens(self) -> None:
-        """Decide again which peers are a burden. None is while the caller's device runs nothing itself."""
-        if not any(self._serving_s.values()) and not any(holder.pace_min_s for holder in self._serving_s):
+    def review_burdens(self, now: float) -> None:
+        """Decide again which peers are a burden. None is while the caller's device makes no progress itself."""
+        if not self._costly:
             return
         home = next((holder for holder in self._forecast.working() if holder.peer == self._home), None)
-        home_s = self._forecast.pace_s(home) if home and home.rate.count else math.inf
-        for holder, serving_s in self._serving_s.items():
-            holder.pace_min_s = BURDEN_SLOWDOWN * home_s if serving_s > home_s else 0.0
+        home_s = math.inf
+        if home is not None and home.rate.count:
+            busy_s = min((now - max(batch.given_at, home.result_at) for batch in home.batches()), default=0.0)
+            home_s = max(self._forecast.pace_s(home), busy_s / REFUTING_RATIO)
+        for holder, costs in self._costly.items():
+            holder.is_burden = holder is not home and len(costs) == BURDEN_TASKS and min(costs) > home_s
 
     # --- trial --------------------------------------------------------------------------------------------------
 
@@ -172,7 +178,9 @@ class StartCosts:
     def _is_trial_due(self, holder: Holder, now: float) -> bool:
         if holder.running or holder.queue or is_outsider(holder.peer):
             return False
-        idle_tasks = (now - max(holder.result_at, holder.last_given_at)) / self._forecast.pace_s(holder)
+        # The trials of all burdens are at the cost of one device.
+        cost_s = len(self._costly) * min(self._costly[holder]) if holder.is_burden else self._forecast.pace_s(holder)
+        idle_tasks = (now - max(holder.result_at, holder.last_given_at)) / cost_s
         if _has_only_first_tasks(holder) and not holder.is_on_trial:
             return idle_tasks >= 1 or self._drained_at >= holder.result_at  # a caller that loops repays one more task
         return idle_tasks >= TRIAL_SPACING

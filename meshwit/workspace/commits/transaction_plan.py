@@ -144,9 +144,7 @@ class TransactionPlan:
         elif change.kind is EntryKind.LINK:
             assert isinstance(change.content, bytes)
             file.symlink_to(os.fsdecode(change.content))
-        elif not is_append and change.mode & MODE_FOR_SYNC and link_transient(change.content, store, file):
-            sync_paths([file])  # that is due within a second anyway, and saves reading it for a checksum
-        else:
+        elif is_append or not change.mode & MODE_FOR_SYNC or not link_transient(change.content, store, file):
             with self._bundles.open(change.content, store) as content:
                 checksum = _copy_content(content, file)
         if is_append:
@@ -163,6 +161,8 @@ class TransactionPlan:
                 sync_paths([file])  # with its mode, it can no longer be opened for that
             with ignore_refusal():
                 file.chmod(change.mode)
+            if checksum is None:  # it was linked. A sync is due within a second anyway, and saves reading it
+                sync_paths([file])
         status = file.lstat()
         self.transaction.placed.append(Placed(path, spare, status.st_size, status.st_mtime_ns, checksum, is_rewritten))
 

@@ -211,4 +211,16 @@ def test_a_result_travels_while_the_next_task_runs():
 )
 def test_a_device_is_not_used_if_serving_it_costs_more_than_its_tasks(home_s, other_s, is_used):
     done = Caller(home=Device(home_s), other=Device(other_s, serving_s=0.2)).map(300).done_by["other"]
-    assert done > 40 if is_used else done <= 4
+    assert done > 40 if is_used else done < 15
+
+
+@pytest.mark.parametrize(("count", "slots"), [(5, 1), (1, 5)])
+def test_many_burdens_neither_stall_a_job_nor_get_its_items(count, slots):
+    others = {f"d{number}": Device(0.05, slots, serving_s=0.2) for number in range(count)}
+    assert Caller(home=Device(0.1), **others).map(500, rounds=2, window=384).done_by["home"] > 900
+
+
+def test_a_burden_is_used_again_when_the_files_get_smaller():
+    caller = Caller(home=Device(0.1), other=(other := Device(0.1, serving_s=0.2))).map(50)
+    other.serving_s = 0.0
+    assert caller.map(500).done_by["other"] > 200

@@ -91,16 +91,14 @@ class BlockFetcher:
         file = query.file
         awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
         ahead = msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])
-        for is_bundled in (demand.has_bundles, False):
-            for run in self._split(demand, awaited):
-                self._start(demand, [run], is_bundled=is_bundled)
-            if ahead.blocks:
-                self.suggest(demand, [ahead])
-                ahead = msgspec.structs.replace(file, blocks=[])
-            for answer in await self._await_transfers(demand.leader, [awaited]):
-                if answer.fault or answer.error:
-                    return answer
-        return ViewAnswer()
+        for run in self._split(demand, awaited):
+            self._start(demand, [run], is_bundled=demand.has_bundles)
+        self.suggest(demand, [ahead])
+        if failure := await self._await_transfers(demand.leader, [awaited]):
+            return failure
+        for run in self._split(demand, awaited):  # what a bundle has left out
+            self._start(demand, [run], is_bundled=False)
+        return await self._await_transfers(demand.leader, [awaited]) or ViewAnswer()
 
     async def share(self, query: ReadBundle) -> ViewAnswer:
         """Answer a neighbour with those runs that are whole in the cache."""
@@ -115,14 +113,16 @@ class BlockFetcher:
         await self._await_transfers(query.caller, query.runs)
         return ViewAnswer(contents=await asyncio.to_thread(lambda: list(read())))
 
-    async def _await_transfers(self, caller: str, runs: Iterable[FileBlocks]) -> list[ViewAnswer]:
+    async def _await_transfers(self, caller: str, runs: Iterable[FileBlocks]) -> ViewAnswer | None:
+        """Wait for those of these blocks that are on their way, and return a failure if there is one."""
         transfers: set[_Transfer] = set()
         for run in runs:
             version = name_version(caller, run.path, run.status)
             transfers.update(filter(None, (self._transfers.get((version, block)) for block in run.blocks)))
         if transfers:
             await asyncio.wait(transfers)
-        return [transfer.result() for transfer in transfers]
+        answers = (transfer.result() for transfer in transfers)
+        return next((answer for answer in answers if answer.fault or answer.error), None)
 
     def _split(self, demand: BlockDemand, file: FileBlocks) -> Iterator[FileBlocks]:
         """Yield short runs of the blocks that are neither here nor on their way, as of when each run is taken."""
@@ -179,12 +179,12 @@ class BlockFetcher:
 
     async def _fetch_bundle(self, demand: BlockDemand, runs: list[FileBlocks]) -> ViewAnswer:
         answer = await demand.ask(ReadBundle(runs, avoided=frozenset(demand.avoided)))
-        shared = (self._fetch_shared(demand, PeerId(peer), held) for peer, held in answer.referrals.items())
-        for received in (answer, *await asyncio.gather(*shared)):
-            await self._store(demand, received)
+        await self._store(demand, answer)
+        referrals = answer.referrals.items()
+        await asyncio.gather(*(self._fetch_shared(demand, PeerId(peer), held) for peer, held in referrals))
         return answer
 
-    async def _fetch_shared(self, demand: BlockDemand, peer: PeerId, runs: list[FileBlocks]) -> ViewAnswer:
+    async def _fetch_shared(self, demand: BlockDemand, peer: PeerId, runs: list[FileBlocks]) -> None:
         try:
             async with asyncio.timeout(NEIGHBOUR_S):
                 answer = await self._ask_neighbour(peer, ReadBundle(runs, caller=demand.leader))
@@ -192,8 +192,10 @@ class BlockFetcher:
             answer = describe_failure("got no answer from its neighbour")
         if answer.fault:
             demand.avoided.add(peer)
-            return await demand.ask(ReadBundle(runs))  # the leader answers a second request itself
-        return answer
+        await self._store(demand, answer)
+        received = {(run.path, run.blocks[0]) for run, _ in answer.contents}
+        if missing := [run for run in runs if (run.path, run.blocks[0]) not in received]:
+            await self._store(demand, await demand.ask(ReadBundle(missing)))  # a second request is never referred
 
     async def _store(self, demand: BlockDemand, answer: ViewAnswer) -> None:
         def store() -> None:

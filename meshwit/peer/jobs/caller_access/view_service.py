@@ -45,6 +45,9 @@ from meshwit.workspace.file_view.queries import (
 
 SILENCE_S: Final = 30.0
 """Queries fail if their leader has answered none for this long. Until then, their tasks cannot even be killed."""
+DIAL_S: Final = 0.3
+"""A task waits this long for a link to a neighbour. The dial goes on, and meanwhile the leader sends the blocks."""
+REDIAL_S: Final = 300.0
 TENANTS_MAX: Final = 256
 _SECRET_BYTES: Final = 32
 _queries: Final = msgspec.msgpack.Decoder(ViewQuery)
@@ -81,6 +84,7 @@ class ViewService:
         self._serials = itertools.count()
         self._pending: dict[tuple[PeerId, int], asyncio.Future[ViewAnswer]] = {}
         self._heard_at: dict[PeerId, float] = {}
+        self._dials: dict[PeerId, asyncio.Task[Any]] = {}
         self._blocks = BlockFetcher(self._cache, self._spawn, self._ask_neighbour)
         self._loop = asyncio.get_running_loop()
 
@@ -183,9 +187,14 @@ class ViewService:
         return msgspec.structs.replace(answer, suggested=[])
 
     async def _ask_neighbour(self, peer: PeerId, query: ReadBundle) -> ViewAnswer:
+        if peer not in self._linked() and peer not in self._dials:
+            self._dials[peer] = self._spawn(asyncio.wait([self._spawn(self._mesh.reach(peer))], timeout=DIAL_S))
+            self._loop.call_later(REDIAL_S, self._dials.pop, peer)
+        if peer in self._dials:
+            await asyncio.shield(self._dials[peer])
         if peer not in self._linked():
-            await asyncio.shield(self._spawn(self._mesh.reach(peer)))
-        if peer not in self._linked() or self._mesh.is_remote(peer) or not self._mesh.is_own(peer):
+            return ViewAnswer()
+        if self._mesh.is_remote(peer) or not self._mesh.is_own(peer):
             return describe_failure("could not use its neighbour")
         return await self._ask(peer, query)
 
