@@ -2,8 +2,8 @@
 
 An ordinary blob is hashed for its name, verified against that name after a transfer, and copied into the caller's
 folder, since others may share it. For a large output, this costs more than many programs take to write it. A transient
-blob has a random name and one reader, so its file can become the output itself. In transit, its chunks are still
-verified. Results that are cached, replicated or compared with a lender's never use transient blobs.
+blob has a random name and one reader, so its file can become the output itself. In transit, TLS alone protects
+it. Results that are cached, replicated or compared with a lender's never use transient blobs.
 """
 
 from __future__ import annotations

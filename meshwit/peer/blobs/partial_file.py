@@ -62,7 +62,8 @@ class PartialFile:
 
     def keep(self, index: int, data: bytes, digest: bytes) -> KeepOutcome:
         """Write a chunk if it matches its hash. Never raises."""
-        if content_hash(data) != digest:
+        # A transient blob has one source, which also supplies the digest, and TLS already protects both.
+        if not is_transient(self.hash) and content_hash(data) != digest:
             return KeepOutcome.CORRUPT
         try:
             with self._path.open("r+b") as file:
