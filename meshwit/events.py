@@ -160,6 +160,13 @@ class FilesRewritten(Event, frozen=True, tag="rewritten"):
     count: int
 
 
+class FilesWritten(Event, frozen=True, tag="written"):
+    """The script has left `count` files that it wrote, copied or moved; `paths` are the first of them."""
+
+    paths: list[str]
+    count: int
+
+
 class FoldersFilled(Event, frozen=True, tag="filled"):
     """The script wrote files with computed names; similar files may be from an earlier run.
 
@@ -201,6 +208,12 @@ class JobWaiting(Event, frozen=True, tag="queued"):
 
     reason: str
     starts_at: float | None = None
+
+
+class ProtectionChanged(Event, frozen=True, tag="protection"):
+    """A long job can now end without its submitter's device, or cannot. `text` says which, and why."""
+
+    text: str
 
 
 class Lane(msgspec.Struct, frozen=True):
@@ -332,10 +345,12 @@ JobEvent: TypeAlias = (
     | Borrowed
     | WarningFound
     | FilesRewritten
+    | FilesWritten
     | FoldersFilled
     | FilesRead
     | EarlierRunFound
     | JobWaiting
+    | ProtectionChanged
     | Printed
     | ItemFailed
     | WorkerDied

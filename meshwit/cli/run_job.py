@@ -37,6 +37,7 @@ from meshwit.lang.hints.name_suggestions import did_you_mean
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import sanitize
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.reporting.changed_files import JobFolder
 
@@ -52,6 +53,7 @@ else:  # the bulk of the imports; not needed when the running peer checks and le
         lazy_module("meshwit.client.jobs.compiling"),
     )
 
+_script_delivery = lazy_module("meshwit.client.delivery.script_delivery")
 _stream_needs = lazy_module("meshwit.peer.protocol.stream_needs")
 
 
@@ -96,6 +98,7 @@ def run_job(script: CompiledScript, job: CheckedJob, options: RunOptions) -> Job
         with report_parameter_errors(job, types), _watch(options) as (watching, interrupts):
             handle = _start(stack, request, options, watching)
             outcome = follow(handle, interrupts, watching.say, watching.lost)
+        _await_files(getattr(handle, "id", ""), outcome, watching)
         elapsed_s = time.monotonic() - began
         # Written before the stack is closed: the store of the job's leader holds the bytes.
         owner = _name_owner(getattr(handle, "id", "") or getattr(handle, "job_id", ""), job, options)
@@ -120,9 +123,17 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport,
             for warning in script.warnings if not (options.as_json or options.quiet) else ():
                 watching.say(f"{format_diagnostic(warning, source, wants_color(sys.stderr))}\n")
             outcome = follow(handle, interrupts, watching.say, watching.lost)
+    _await_files(handle.id, outcome, watching)
     elapsed_s = time.monotonic() - began
     results = collect(outcome, job, LazyResultTypes(), options.out, owner=_name_owner(handle.id, job, options))
     return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, handle.id), script, job
+
+
+def _await_files(job: str, outcome: Outcome, watching: Incidents) -> None:
+    """Bring home what other devices have written, if they have led the job while this one slept or was cut off."""
+    if watching.has_moved and outcome.state is not JobState.HELD:
+        with report_peer_errors():
+            _script_delivery.deliver_if_sent(job)
 
 
 def _name_owner(job_id: str, job: CheckedJob, options: RunOptions) -> ResultOwner:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from meshwit.client.errors import CommandError
+from meshwit.model.delivery import ScriptDetails
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 
 
@@ -52,6 +54,7 @@ class RunOptions(NamedTuple):
             "on_end": self.on_end,
             "queue": self.queue,
             "brief": not self.as_json,
+            "late_delivery": ScriptDetails(os.fsencode(self.out.absolute()), list(self.only)),
         }
 
     @property

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from typing import NamedTuple
 
 import msgspec
 
@@ -15,6 +16,30 @@ class JobKind(enum.StrEnum):
     EACH = "each"
     MAP = "map"
     TRAIN = "train"
+
+
+class NamedProgram(NamedTuple):
+    """A program that a job's commands name by `word`, and that the submitter's device has at `file`.
+
+    Attributes:
+        file: empty if a command computes the name, so that only a run shows it.
+        is_called: the shell runs it, so it is not just an argument.
+        is_system: it belongs to the system's packages.
+        is_standalone: as far as is known, it needs only its shared libraries and the other named programs.
+    """
+
+    word: bytes
+    file: bytes
+    is_called: bool
+    is_system: bool
+    is_standalone: bool
+
+
+class ScriptDetails(msgspec.Struct, frozen=True):
+    """`out` is the folder for the results that are files, or empty; `only` names those that are wanted."""
+
+    out: bytes = b""
+    only: list[str] = []
 
 
 class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -30,6 +55,12 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         may_expire: no device awaits the results, so they expire even if nobody has fetched them.
         tasks_per_slot: see `Resources`.
         mount_point: that of the drive with the folder. Only the submitter's own copy of the terms has it.
+        programs: those that its commands name; None if it runs no commands.
+        names_outside: they also name files outside the folder, which only a file view can provide.
+        software: for a scheduled job, the `SoftwareManifest` with both.
+        obstacle: why some of its items need the submitter's device in any case.
+        is_late: the job was running when it got these terms, so the manifest counts only as a part of its records.
+        command: that of an `each`, for display.
     """
 
     kind: str
@@ -42,11 +73,17 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     may_expire: bool = False
     tasks_per_slot: int = 0
     mount_point: bytes = b""
+    programs: list[NamedProgram] | None = None
+    names_outside: bool = False
+    software: tuple[str, int] | None = None
+    obstacle: str = ""
+    is_late: bool = False
+    command: str = ""
 
     @property
     def blobs(self) -> list[tuple[str, int]]:
         """All that it refers to."""
-        return [*filter(None, (self.details, self.manifest)), *self.inputs]
+        return [*filter(None, (self.details, self.manifest, self.software)), *self.inputs]
 
     def without_inputs(self) -> DeliveryTerms:
         """The terms as they are stored: a specification lists the inputs with the blobs of its arguments."""

@@ -28,6 +28,11 @@ def count_text(count: int, noun: str, nouns: str = "") -> str:
     return f"{count:,} {noun if count == 1 else nouns or f'{noun}s'}"
 
 
+def name_activity(activity: str) -> str:
+    """Return what users call an activity. They have not written those of generated scripts."""
+    return {"Program.RunInput": "runs", "Python.CallStored": "calls"}.get(activity, activity)
+
+
 def list_some(names: list[str], shown_max: int = 3) -> str:
     """The first names, and how many others there are."""
     more = f" and {len(names) - shown_max:,} more" if len(names) > shown_max else ""

@@ -260,9 +260,8 @@ export function jobView(redraw, shared, id, place) {
   function notes() {
     const mayRetry = view.program && view.kind === 'each' && view.failed && !ACTIVE_STATES.includes(view.state);
     const retry = `To retry the failed runs, run “meshwit resume ${id}” on ${view.submitter}`;
-    return [deliveryText(view), view.note, view.overdue, view.time_summary, mayRetry && !view.note && retry].filter(
-      Boolean,
-    );
+    const facts = [deliveryText(view), view.note, view.overdue, view.protection, view.time_summary];
+    return [...facts, mayRetry && !view.note && retry].filter(Boolean);
   }
 
   /** The results to show. The variables of a generated script are not the user's, except for a render's files. */
@@ -297,6 +296,7 @@ export function jobView(redraw, shared, id, place) {
           null,
           h('h1', null, titleOf(view), ' ', stateBadge(isOverdue(view) ? 'overdue' : view.state)),
           h('p.lead', null, statusText()),
+          view.command ? h('p.command', null, h('code', null, view.command), ` in ${view.folder}`) : null,
           notes().map((text) => h('p', null, `${capitalize(text)}.`)),
           h(
             'p.quiet',

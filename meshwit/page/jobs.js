@@ -17,7 +17,8 @@ import {
 import { callApi, fileAddress, poll } from './peer.js';
 import { formatCount, formatDay, formatDuration, formatNumber, formatTime, now } from './texts.js';
 
-const UNFINISHED_STATES = ['running', 'paused', 'scheduled'];
+const RUNNING_STATES = ['running', 'paused'];
+const UNFINISHED_STATES = [...RUNNING_STATES, 'held', 'scheduled'];
 const RECENT_FAILURE_S = 24 * 3600;
 const ROWS_MAX = 200;
 /** The search query, kept when switching views. */
@@ -50,7 +51,8 @@ export function jobsView(redraw, shared) {
     if (known === null) return h('p.empty', null, 'Loading…');
     if (!known.length && !shared.mesh?.pending.length) return emptyState();
     const needingAttention = known.filter((job) => needsAttention(job, known));
-    const running = known.filter((job) => UNFINISHED_STATES.includes(job.state) && job.state !== 'scheduled');
+    const running = known.filter((job) => RUNNING_STATES.includes(job.state));
+    const held = known.filter((job) => job.state === 'held');
     const scheduled = known.filter((job) => job.state === 'scheduled');
     scheduled.sort((a, b) => (a.starts_at ?? Number.MAX_VALUE) - (b.starts_at ?? Number.MAX_VALUE));
     const all = new Map([...known, ...older].map((job) => [job.id, job]));
@@ -80,8 +82,9 @@ export function jobsView(redraw, shared) {
         h('h2', null, 'Running'),
         running.length ? running.map((job) => runningRow(job, redraw)) : h('p.quiet', null, 'No jobs running.'),
       ),
+      held.length ? h('section', { key: 'held' }, h('h2', null, 'Waiting'), held.map(waitingRow)) : null,
       scheduled.length
-        ? h('section', { key: 'scheduled' }, h('h2', null, 'Scheduled'), scheduled.map(scheduledRow))
+        ? h('section', { key: 'scheduled' }, h('h2', null, 'Scheduled'), scheduled.map(waitingRow))
         : null,
       h(
         'section',
@@ -182,7 +185,7 @@ const attentionRow = (job) =>
     fileName(job),
   );
 
-const scheduledRow = (job) =>
+const waitingRow = (job) =>
   h(
     'a.running.plain',
     { key: job.id, href: jobAddress(job) },
@@ -197,7 +200,7 @@ const scheduledRow = (job) =>
         fileName(job),
         isOverdue(job) && stateBadge('overdue'),
       ),
-      h('span.line', null, waitingText(job)),
+      h('span.line', null, ATTENTION_REASONS[job.state](job)),
       h('span.line.quiet', null, job.note),
     ),
   );

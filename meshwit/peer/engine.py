@@ -289,6 +289,11 @@ class JobEngine:
         await self._stack.aclose()
 
     @property
+    def is_fetching(self) -> bool:
+        """Whether any blob is on its way to this device."""
+        return self._blob_service.is_fetching
+
+    @property
     def leader_service(self) -> LeaderService:
         """Leads jobs."""
         return self.services.leader_service

@@ -44,6 +44,7 @@ class JobIncidents:
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         filled: the number of files that it wrote, by a pattern of their paths.
         read: the inputs of the script; None without any.
+        written: its output files; None without any.
         earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
         ambiguity: why this may not be the latest run or outcome; empty if it is.
@@ -65,6 +66,7 @@ class JobIncidents:
         self.rewritten_count = 0
         self.filled: dict[str, int] = {}
         self.read: events.FilesRead | None = None
+        self.written: events.FilesWritten | None = None
         self.earlier_runs: list[str] = []
         self.notes: list[events.Printed] = []
         self.notes_count = 0
@@ -111,6 +113,8 @@ class JobIncidents:
                 self.times = times
             case events.FilesRead():
                 self.read = event
+            case events.FilesWritten():
+                self.written = event
             case events.EarlierRunFound(job=job):
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):
@@ -148,6 +152,13 @@ class JobIncidents:
             yield f"{one_line(activity, 60)}: {one_line(line, 400)}"
         if len(lines) > SHOWN_MAX or len(shown) < len(missed) or len(missed) == NOTES_MAX:
             yield f"activities printed more: meshwit logs {job}"
+
+    def describe_written(self) -> Iterator[str]:
+        """Yield a line that names the files which the script has written, if there are any."""
+        if self.written is not None:
+            names = [one_line(path, 200) for path in self.written.paths[:SHOWN_MAX]]
+            more = f" and {self.written.count - len(names):,} more" if self.written.count > len(names) else ""
+            yield f"the script wrote {', '.join(names)}{more}"
 
     def lines(self) -> Iterator[str]:
         """The other incidents as human-readable lines."""

@@ -101,6 +101,13 @@ def test_status_problems_have_hints():
     assert any("laptop" in line for line in led)
 
 
+def test_status_of_jobs_that_wait():
+    scheduled = "\n".join(status_lines(JobView(state="scheduled")))
+    assert "scheduled, submitted" in scheduled and "started" not in scheduled
+    held = status_lines(JobView(state="held", held_question="1 item waits for den"))
+    assert [line.split()[0] for line in held if "1 item waits" in line] == ["reason"]
+
+
 def test_status_escapes_control_characters():
     bad = "\x1b[2J\nx"
     known = JobView(

@@ -23,6 +23,17 @@ Job:Mark(String:path)
     Return(Files.WriteText("marked/" + path, "> " + Files.ReadText(path)));
 }
 """
+PROGRAM = """
+#include <stdio.h>
+int weigh(int);
+int main(int count, char **paths) {
+    FILE *input = fopen(paths[1], "r"), *output = fopen(paths[2], "w");
+    long sum = 0;
+    for (int letter; (letter = fgetc(input)) != EOF;) sum += weigh(letter);
+    return fprintf(output, "%ld\\n", sum) < 0;
+}
+"""
+LIBRARY = "int weigh(int letter) { return letter % 7; }"
 SCENE = """
 import bpy, sys
 scene, cube = bpy.context.scene, bpy.data.objects["Cube"]
@@ -108,6 +119,40 @@ class Script(Each):
 
     def submit(self, title, options="", run=RUN):
         return f"meshwit run shout.wit --detach --title {title} {options} --command '{run}'"
+
+
+class AttachedScript(Script):
+    """Its runs are slow enough for it to count as long."""
+
+    def submit(self, title):
+        return f"meshwit run shout.wit --title {title} --command '{RUN.replace('0.6', '3')}'"
+
+
+class OwnProgram(Each):
+    """An `each` with a program and a library that `install` puts into the submitter's home folder."""
+
+    def __init__(self, scratch, count):
+        if not shutil.which("cc"):
+            pytest.skip("needs a C compiler")
+        self._prefix = scratch / "prefix"
+        for name in ("bin", "lib"):
+            (self._prefix / name).mkdir(parents=True)
+        self._compile(LIBRARY, "-shared", "-fPIC", "-o", "lib/libweigh.so")
+        self._compile(PROGRAM, "-o", "bin/grade", "-Llib", "-lweigh", "-Wl,-rpath,$ORIGIN/../lib")
+        super().__init__(scratch, count)
+
+    def install(self, home):
+        shutil.copytree(self._prefix, home, dirs_exist_ok=True)
+
+    def run_alone(self, folder):
+        line = f"for f in in/*.txt; do {self._prefix}/bin/grade $f $f.out; done"
+        subprocess.run(["sh", "-ec", line], cwd=folder, check=True)
+
+    def submit(self, title, options="", run="grade {} {}.out"):
+        return "PATH=~/bin:$PATH " + super().submit(title, options, run)
+
+    def _compile(self, source, *options):
+        subprocess.run(["cc", "-xc", "-", *options], input=source.encode(), cwd=self._prefix, check=True)
 
 
 class Render(JobKind):

@@ -81,6 +81,15 @@ class LaptopMesh:
         view = self.wait(job, lambda view: view["state"] in ENDED and not view["is_arriving"])
         assert view["state"] == "completed" and not view["undelivered"], f"{view} {self.laptop.run('logs', job).stdout}"
 
+    def start_protected(self, shell, line):
+        """Start an attached script, and return its id and its command once that reports the job as protected."""
+        command, messages = shell.start(f"exec {line}"), [""]
+        while not messages[-1].startswith("protected:"):
+            messages.append(command.stderr.readline())
+            assert messages[-1], "".join(messages)
+        [view] = (job for job in self.laptop.get("jobs") if job["state"] == "running")
+        return view["id"], command
+
     def start_midway(self, shell, line):
         """Submit a job, and return its id and the command's messages while only some of its items are done."""
         earlier = {job["id"] for job in self.laptop.get("jobs")}

@@ -1,4 +1,4 @@
-"""What a job over a folder does while its submitter is away, and what arrives afterwards. The devices use copies."""
+"""What a job over a folder does while its submitter is away, and what arrives afterwards."""
 
 from __future__ import annotations
 
@@ -38,14 +38,16 @@ def test_items_needing_submitter_are_listed_as_waiting(mesh):
     )
     script = shell(f"meshwit run up.wit {TOMORROW}").stdout.strip()
     line = f"each --detach {TOMORROW} 'cat {{}} > {{/}}.copy || true' ::: *.txt ../outside"
-    each = shell(line).stdout.strip()
+    submitted = shell(line)
+    assert "b.txt" in submitted.stderr and "switched off" not in submitted.stderr
+    each = submitted.stdout.strip()
     start_without_laptop(mesh, script)
     with mesh.client(mesh.box) as client:
         client.resume_job(each)
-    for job, count in (script, "1 item waits"), (each, "2 items wait"):
+    for job, done in (script, 2), (each, 3):
         view = mesh.wait_for_state(job, "held", mesh.box)
-        assert f"{count} for d0" in view["held_question"] and "needs b.txt" in view["held_question"]
-        assert view["done"] == 2
+        assert "1 item waits for d0" in view["held_question"] and "needs b.txt" in view["held_question"]
+        assert view["done"] == done
     mesh.switch_on()
     mesh.wait_for_delivery(script)
     mesh.wait_for_delivery(each)

@@ -6,7 +6,8 @@ import functools
 
 import pytest
 
-from tests.jobs.job_kinds import BLENDER, KINDS, RUN, Each, read_files
+from tests.file_view.user_hosts import desk_of
+from tests.jobs.job_kinds import BLENDER, KINDS, RUN, AttachedScript, Each, OwnProgram, read_files
 from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, separate_hosts
@@ -122,3 +123,36 @@ def test_results_match_undisturbed_run(mesh, kind_named, name, event):
         assert read_files(shell.folder) == kind.inputs | of_user
     else:
         assert kind.fetch(shell, job) == kind.outputs
+
+
+def attached_submitter_killed(mesh, kind, shell):
+    job, command = mesh.start_protected(shell, kind.submit(shell.folder.name))
+    command.kill()
+    mesh.switch_off()
+    command.communicate()
+    assert "count.txt" not in read_files(shell.folder)
+    assert mesh.wait_for_state(job, "completed", mesh.box)["undelivered"]
+    fetched = mesh.box.user_home / "fetched"
+    mesh.box.run_ok("result", job, "--out", str(fetched))
+    assert read_files(fetched) == kind.outputs
+    mesh.switch_on()
+    return job
+
+
+@pytest.mark.parametrize(
+    ("make_kind", "event"), [(AttachedScript, attached_submitter_killed), (OwnProgram, scheduled_with_submitter_off)]
+)
+@pytest.mark.main_path
+def test_job_ends_on_a_device_without_programs(tmp_path, make_kind, event):
+    kind = make_kind(tmp_path, 26)
+    with desk_of(2, *OPTIONS) as desk:
+        mesh = LaptopMesh(desk.devices, desk.shell)
+        kind.place((shell := mesh.shell()).folder)
+        if isinstance(kind, OwnProgram):
+            kind.install(desk.home)
+        desk.give()
+        job = event(mesh, kind, shell)
+        mesh.wait_for_delivery(job)
+        assert read_files(shell.folder) == kind.inputs | kind.outputs
+        shell(f"meshwit undo {job}")
+        assert read_files(shell.folder) == kind.inputs

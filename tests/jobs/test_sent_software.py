@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.file_view.user_hosts import desk_of
-from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
+from tests.jobs.job_kinds import OwnProgram, read_files
+from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 
 PROGRAM = """
 import pathlib, sys, time, json
@@ -39,7 +40,7 @@ def test_bare_standby_gets_programs_and_settings():
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("is_bare", "late"), [(True, "gzip -k {}"), (False, "env gzip -k {}")], ids=["named", "installed"]
+    ("is_bare", "late"), [(True, "gzip -k {}"), (False, "g$(echo z)ip -k {}")], ids=["named", "installed"]
 )
 def test_a_program_that_no_run_has_reached_yet(is_bare, late):
     with desk_of(2, *OPTIONS, prepare=lambda desk: desk.configure(desk.devices[1], is_bare=is_bare)) as desk:
@@ -48,7 +49,7 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
         waiting = "while [ $(date +%s) -lt $UNTIL ]; do sleep 1; done"
         line = f"echo a > a; echo b > b; UNTIL=$(date -d +25sec +%s) each --detach '{waiting}; {late}' ::: a b"
         submitted = shell(line)
-        assert "no run has ended yet" in submitted.stderr
+        assert ("may be switched off" if is_bare else "keep this device on") in submitted.stderr
         mesh.switch_off()
         job = submitted.stdout.strip()
         view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
@@ -56,3 +57,45 @@ def test_a_program_that_no_run_has_reached_yet(is_bare, late):
         mesh.switch_on()
         mesh.wait_for_delivery(job)
         assert shell("zcat a.gz b.gz").stdout == "a\nb\n"
+
+
+@pytest.mark.long
+def test_jobs_without_any_run_on_the_submitter(tmp_path):
+    """Each job that allows switching off ends on a standby without programs, and the others name what is missing."""
+    kind = OwnProgram(tmp_path, 2)
+    with desk_of(2, *OPTIONS) as desk:
+        mesh = LaptopMesh(desk.devices, desk.shell)
+        shells = wrapped, scripted, queued = mesh.shell(), mesh.shell(), mesh.shell()
+        for shell in shells:
+            kind.place(shell.folder)
+        kind.install(desk.home)
+        (desk.home / "grade.wit").write_text(
+            'Job:Grade() { Grid.ForEach(path in Files.Glob("in/*")) => Program.Run("~/bin/grade {} {}.out", path); }'
+        )
+        (desk.home / "bin/wrap").write_text('#!/usr/bin/env sh\nexec grade "$1" "$1.out"\n')
+        (desk.home / "bin/wrap").chmod(0o755)
+        desk.give()
+        advice = wrapped(f"each --detach {TOMORROW} python -m json.tool ::: in/*").stderr
+        assert "`python`" in advice and "keep this device on" in advice and "switched off" not in advice
+        later = [
+            wrapped("LC_ALL=C.UTF-8 " + kind.submit("wrapped", TOMORROW, run="nice wrap {}")),
+            scripted(f"meshwit run ~/grade.wit {TOMORROW}"),
+        ]
+        blocking = queued("each --detach sleep ::: 600 600 600").stdout.strip()
+        submitted = [*later, queued(kind.submit("queued"))]
+        assert all("may be switched off" in command.stderr for command in submitted), submitted
+        jobs = [command.stdout.strip() for command in submitted]
+        assert mesh.laptop.job(jobs[-1])["done"] == 0
+        mesh.switch_off()
+        mesh.wait(blocking, lambda view: view["leader"] == "d1" and view["has_tasks"], mesh.box)
+        with mesh.client(mesh.box) as client:
+            client.cancel_job(blocking)
+            for job in jobs[:2]:
+                client.resume_job(job)
+        for job in jobs:
+            view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+            assert view["state"] == "completed", view["held_question"]
+        mesh.switch_on()
+        for job, shell in zip(jobs, shells, strict=True):
+            mesh.wait_for_delivery(job)
+            assert read_files(shell.folder) == kind.inputs | kind.outputs

@@ -13,7 +13,7 @@ from meshwit.files.received_files import UnsentPathError
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.patterns import matching_files
 from meshwit.workspace.ahead.change_delivery import FolderArrival, export_changes
-from meshwit.workspace.ahead.change_log import ChangeLog, LogReader
+from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
 from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, RecordedRun
 from meshwit.workspace.ahead.manifest import FolderManifest, ManifestSurvey, store_manifest
 from meshwit.workspace.ahead.stand_in import lay_out
@@ -158,3 +158,15 @@ def test_a_file_in_place_of_a_folder_blocks_nothing(job):
     job.deliver([put(b"out/a", b"a"), put(b"out/deep/b", b"b"), put(b"c", b"c")])
     delivered = {"out.conflict-job/a": b"a", "out.conflict-job/deep/b": b"b", "c.conflict-job": b"c"}
     assert read_all(job.home) == {"out": b"mine", "c/d": b"mine"} | delivered
+
+
+@pytest.mark.parametrize("is_in_manifest", [True, False])
+def test_an_append_during_the_survey_counts_once(job, is_in_manifest):
+    write(job.home / "log", b"old\nnew\n" if is_in_manifest else b"old\n")
+    job.send()
+    write(job.home / "log", b"old\nnew\n")
+    log = ChangeLog(job.base / "home.log", job.home, job.store)
+    log.append(LoggedSet(ChangeSet(changes={b"log": PathEntry(EntryKind.APPENDED, b"new\n")})))
+    log.recapture(skipped=b"")
+    state = job.fold(logged.change_set for logged in LogReader(log.file).read())
+    assert b"".join(state.find(b"log").parts) == b"old\nnew\n"

@@ -76,7 +76,7 @@ def _cells(job: JobView) -> tuple[str, ...]:
         one_line(job.title, FILE_CHARS_MAX) or sanitize_name(job.name),
         format_state(job),
         f"{job.done:,}/{job.total:,}" if job.total else "",
-        format_duration(job.elapsed_s),
+        "" if job.state == "scheduled" else format_duration(job.elapsed_s),
         time.strftime("%Y-%m-%d %H:%M", time.localtime(job.started)),
         sanitize_name(job.leader),
         format_peers(job.peers),
@@ -89,6 +89,12 @@ def format_peers(peers: dict[str, int], most: int = PEERS_SHOWN) -> str:
     ordered = sorted(peers.items(), key=lambda each: (-each[1], each[0]))
     texts = [f"{sanitize_name(name)} {count:,}" for name, count in ordered[:most]]
     return ", ".join(texts + ([f"{len(ordered) - most} more"] if len(ordered) > most else []))
+
+
+def format_shares(job: JobView, most: int) -> str:
+    """As `format_peers`, with the items that the job has kept from an earlier run without knowing their device."""
+    earlier = 0 if job.program else job.done - job.failed - sum(job.peers.values())
+    return ", ".join(filter(None, (format_peers(job.peers, most), f"{earlier:,} from before" if earlier > 0 else "")))
 
 
 def format_state(job: JobView) -> str:

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.commands.jobs import format_peers
+from meshwit.cli.commands.jobs import format_shares
 from meshwit.cli.followed_job import GOES_ON, decide_hint, describe_wait, question
 from meshwit.cli.job_names import find_job
 from meshwit.cli.local_peer import AsJson, Home, On, report_errors
 from meshwit.cli.output.columns import format_fields
-from meshwit.cli.output.terminal import format_duration, one_line
+from meshwit.cli.output.terminal import format_duration, one_line, sanitize
 from meshwit.cli.peer_selection import peer_for_jobs
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import JobView
@@ -63,9 +63,14 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "job", f"{job.name} of {job.file}" if job.file else job.name
     yield "id", job.id
     yield "title", job.title
+    yield from (("command", sanitize(line)) for line in job.command.splitlines())
+    yield "folder", sanitize(job.folder)
     yield "owner", job.owner
     yield "priority", str(job.priority or "")
-    yield "state", f"{job.state}, {format_duration(job.elapsed_s)}, started {started}"
+    if job.state == "scheduled":
+        yield "state", f"scheduled, submitted {started}"
+    else:
+        yield "state", f"{job.state}, {format_duration(job.elapsed_s)}, started {started}"
     yield "queue", format_waiting(job.waiting, job.starts_at)
     if job.undelivered:
         due = "fetched" if job.kind == "map" else f"delivered to {job.submitter}"
@@ -79,16 +84,17 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     if job.overdue:
         yield "warning", f"{one_line(job.overdue, 300)}; see: meshwit items {job.id}"
     yield "time", one_line(job.time_summary, 300)
-    yield "done by", format_peers(job.peers, PEERS_SHOWN)
+    yield "done by", format_shares(job, PEERS_SHOWN)
     yield "submitted on", job.submitter
     yield "leader", "nobody" if job.state == "interrupted" else job.leader
     yield "standbys", ", ".join(job.standbys)
+    yield "takeover", one_line(job.protection, 400)
     if job.state == "interrupted":
         yield "note", "a device that is off or unreachable may have continued it, or finished it"
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
         yield "to do", GOES_ON
     if job.state == "held":
-        yield "question", question(job)
+        yield "question" if job.to_decide else "reason", question(job)
         waiting = [
             describe_wait(job),
             (f"if that device has left the mesh, even if it rejoined, end it on {job.leader}: meshwit cancel {job.id}"),

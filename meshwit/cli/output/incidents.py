@@ -14,13 +14,18 @@ class Incidents(JobIncidents):
 
     Args:
         names_left_out: immediately report which peers are excluded from a step, and why.
-        names_earlier_runs: report runs that may write the same files, in time to stop them, and why the job waits.
+        names_earlier_runs: report runs that may write the same files, in time to stop them, why the job waits,
+            and whether it is protected.
+
+    Attributes:
+        has_moved: the job has had more than one leader.
     """
 
     def __init__(self, watching: Watcher, *, names_left_out: bool = False, names_earlier_runs: bool = False) -> None:
         super().__init__()
         self._names_left_out = names_left_out
         self._names_earlier_runs = names_earlier_runs
+        self.has_moved = False
         self.say = watching.say
         self.lost = watching.lost
         self._watching = watching
@@ -39,5 +44,8 @@ class Incidents(JobIncidents):
             self.say(earlier_run_warning(event.job))
         if self._names_earlier_runs and isinstance(event, events.JobWaiting):
             self.say(format_waiting(event.reason, event.starts_at))
+        if self._names_earlier_runs and isinstance(event, events.ProtectionChanged):
+            self.say(one_line(event.text, 400))
+        self.has_moved |= event.epoch > 1
         self.note(event)
         self._watching(event)

@@ -10,10 +10,11 @@ import msgspec
 from meshwit import events
 from meshwit.cli.output.terminal import format_duration, one_line, sanitize
 from meshwit.lang.control import Failure
+from meshwit.model.display_text import name_activity
 from meshwit.reporting.warning_groups import WarningGroups
 
 _NOTE_CHARS = 2000
-_PLAIN_NAMES = {"Program.RunInput": "runs", "Python.CallStored": "calls"}
+
 """For the activities of scripts that meshwit writes itself."""
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
@@ -223,4 +224,4 @@ def _source(event: events.Printed) -> str:
 
 
 def _name_activity(activity: str) -> str:
-    return _PLAIN_NAMES.get(activity) or one_line(activity, _NAME_CHARS)
+    return one_line(name_activity(activity), _NAME_CHARS)

@@ -15,7 +15,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.delivery.sending_ahead import POLL_S, REPORT_EVERY_S, await_standby
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.delivery import DeliveryTerms
-from meshwit.model.display_text import count_text, sanitize
+from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.views import UNFINISHED, JobView
 from meshwit.peer.delivery.messages import DeliveryView, SendingView
@@ -26,19 +26,16 @@ from meshwit.system.home import find_homes
 from meshwit.workspace.ahead.manifest import (
     FolderManifest,
     ManifestSurvey,
+    add_manifest,
     find_room,
-    list_blobs,
     load_manifest,
-    store_manifest,
 )
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import StoredContent
-from meshwit.workspace.paths import display_path
 
 FIRST_RUN_S: Final = 10.0
 SOFTWARE_S: Final = 300.0
-"""How long a command waits for a first run to start, and for its programs to be sent. They follow in any case."""
-OWN_PROGRAMS: Final = "runs need their programs installed on another device, or else wait for this one"
+"""How long a command waits for a first run, and for its programs to be sent. They follow in any case."""
 
 
 def has_own_standby(peer: ControlClient) -> bool:
@@ -72,6 +69,7 @@ def add_folder(
             reported_at = time.monotonic()
             say(f"reading the inputs: {size_text(done)} of {size_text(total)}")
 
+    unsent = ""
     if why_home:
         say(sanitize(f"the job starts only while this device is on: {why_home}"))
     else:
@@ -79,29 +77,22 @@ def add_folder(
         room = find_room(store.folder, has_standby=has_standby)
         survey = ManifestSurvey(manifest, store, [*find_homes(), undo_folder(), SYSTEM.cache_folder()], room)
         manifest = survey.take(report)
-        if has_standby and (left := survey.left_out):
-            files = (
-                f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}, such as {display_path(min(left))}"
-            )
-            say(sanitize(f"only {size_text(room)} can be sent ahead; items wait for this device if they need {files}"))
-    content = store_manifest(manifest, store)
-    return replace(
-        terms,
-        folder=manifest.folder,
-        inputs=[*terms.inputs, *((blob.hash, blob.size) for blob in list_blobs(manifest.entries))],
-        is_private=True,
-        starts_at_home=bool(why_home),
-        manifest=(content.hash, content.size),
-    )
+        unsent = survey.describe_unsent()
+    return replace(add_manifest(terms, manifest, store, unsent), starts_at_home=bool(why_home))
 
 
 def await_folder(
     peer: ControlClient, job: str, say: Callable[[str], None], *, runs_programs: bool, is_scheduled: bool
 ) -> None:
-    """As `await_standby`. It also waits for the programs of the first runs, and says what a standby lacks."""
+    """As `await_standby`. It also waits for the programs of the first runs."""
     began, is_reported = time.monotonic(), False
-    view = first = peer.call(f"jobs/{job}/sending", SendingView)
-    while runs_programs and view.awaits_software and (view.stored or view.receiving):
+    view = peer.call(f"jobs/{job}/sending", SendingView)
+    while (
+        runs_programs
+        and not is_scheduled
+        and (view.awaits_software or view.awaits_run)
+        and (view.stored or view.receiving)
+    ):
         if (waited_s := time.monotonic() - began) > (SOFTWARE_S if view.is_sending_software else FIRST_RUN_S):
             break
         if waited_s > REPORT_EVERY_S and view.is_sending_software and not is_reported:
@@ -109,16 +100,8 @@ def await_folder(
             is_reported = True
         time.sleep(POLL_S)
         view = peer.call(f"jobs/{job}/sending", SendingView)
-    if not await_standby(peer, job, say):
-        return
-    if is_scheduled:
+    if await_standby(peer, job, say) and is_scheduled:
         say("if this device is off at the start, the job uses its files as they are now")
-    if runs_programs and view.awaits_software:
-        say(f"its programs are sent while its first runs work here; until then, {OWN_PROGRAMS}")
-    elif runs_programs and not first.awaits_software:
-        say(f"without this device, {OWN_PROGRAMS}")
-    elif runs_programs and not any(listed.done for listed in peer.jobs_like(job)):
-        say("no run has ended yet: software that runs load later is sent only if this device is on until one has")
 
 
 def _find_predecessor(name: str, peer: ControlClient) -> JobView | None:

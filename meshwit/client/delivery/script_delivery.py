@@ -7,15 +7,17 @@ from contextlib import closing
 from pathlib import Path
 
 from meshwit.client import console
+from meshwit.client.connection.control_client import find_all
 from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
+from meshwit.client.delivery.kinds import deliver_home
 from meshwit.client.delivery.recorded_job import RecordedJob
-from meshwit.client.delivery.script_sending import ScriptDetails
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.result_files import ResultOwner
 from meshwit.client.jobs.results import collect
 from meshwit.lang.check.checker import compile_script
+from meshwit.model.delivery import ScriptDetails
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
 
@@ -37,6 +39,18 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
     for note in list_notes(job):
         console.say(sanitize(f"warning: {note}"))
     return ExitCode.COMPLETED
+
+
+def deliver_if_sent(job_id: str) -> None:
+    """Deliver an ended script of this device, if it was sent ahead. Raises CommandError and PeerError."""
+    running, _ = find_all(None)
+    for peer in (found.client for found in running):
+        if any(view.kind for view in peer.jobs_like(job_id)) and (job := RecordedJob(peer, job_id)).is_home:
+            try:
+                deliver_home(job)
+            except OSError as reason:
+                raise CommandError(f"the job's files cannot be written: {reason}", code=ExitCode.FAILED) from None
+            report(job, as_json=False)
 
 
 def _write_values(job: RecordedJob, details: ScriptDetails) -> None:

@@ -3,35 +3,22 @@
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from meshwit.client.connection.control_client import ControlClient
-from meshwit.client.delivery.folder_sending import add_folder, await_folder, describe_folder, has_own_standby
-from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, can_deliver, store_details
+from meshwit.client.delivery.folder_sending import add_folder, await_folder, has_own_standby
+from meshwit.client.delivery.sending_ahead import KEEP_ON, await_standby, can_deliver
 from meshwit.client.jobs.compiling import installed_registry
+from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lang import compiled_script as ir
-from meshwit.lang.check.job_analysis import names_used
-from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.delivery import ScriptDetails
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_messages import Submit
-from meshwit.plugins.registry import OWN
-
-_PLAIN_TYPES: Final = frozenset({"Bool", "Int", "Long", "Double", "String"})
-_FILE_TYPES: Final = ("Blob", "Image", "Video")
-_READS_ELSEWHERE: Final = "Render."
-"""These activities follow the paths in a scene."""
-
-
-class ScriptDetails(msgspec.Struct, frozen=True):
-    """`out` is the folder for the results that are files, or empty; `only` names those that are wanted."""
-
-    out: bytes = b""
-    only: list[str] = []
+from meshwit.peer.delivery.script_inputs import ScriptInputs
 
 
 class ScriptSending:
@@ -40,26 +27,25 @@ class ScriptSending:
     def __init__(
         self, script: ir.CompiledScript, job: ir.CheckedJob, out: Path | None, say: Callable[[str], None]
     ) -> None:
-        self._script, self._say = script, say
-        self._used = [used for name in names_used(script, job.name) if (used := script.offer.activities.get(name))]
-        types = [form.returns or "" for used in self._used for form in used.forms] + [kind for *_, kind in job.results]
-        has_values = any(kind.removesuffix("Collection") not in _PLAIN_TYPES for *_, kind in job.results)
-        may_write = any(kind.startswith(_FILE_TYPES) for kind in types) and (has_values or "Return" in script.text)
-        self._out = os.fsencode(out.absolute()) if out is not None and may_write else b""
+        self._script, self._job, self._say = script, job.name, say
+        self._out = b"" if out is None else os.fsencode(out.absolute())
         self._obstacle = ""
 
     def complete(self, peer: ControlClient, submit: Submit, arguments: Sequence[Any]) -> Submit:
         """Add the terms, if the job has files."""
-        uses_folder = any(used.local for used in self._used)
-        if not (uses_folder or self._out) or not can_deliver(peer):
+        inputs = ScriptInputs(self._script, self._job, arguments, ScriptDetails(self._out, submit.only or []))
+        if not (inputs.uses_folder or inputs.details.out) or not can_deliver(peer):
             return submit
+        if inputs.uses_folder:
+            self._obstacle = inputs.find_obstacle(installed_registry().owners, len(submit.roots), submit.standbys)
+            if not (self._obstacle or has_own_standby(peer)):
+                self._obstacle = "no other device of yours is online"
         try:
-            details = store_details(ScriptDetails(self._out, submit.only or []))
-            terms = DeliveryTerms(JobKind.SCRIPT, self._out, details)
-            self._obstacle = self._find_obstacle(peer, submit) if uses_folder else ""
-            if uses_folder and not self._obstacle:
-                manifest = describe_folder(Path(submit.roots[0]), _list_patterns(self._script.text, arguments))
-                manifest = msgspec.structs.replace(manifest, has_unknown_outputs=bool(self._out), protects_edits=True)
+            terms = inputs.make_terms(store := BlobStore(user_folder()))
+            if inputs.uses_folder and not self._obstacle:
+                folder = Path(submit.roots[0])
+                terms = inputs.add_programs(terms, folder, os.environ)
+                manifest = inputs.describe_folder(folder, store, os.environ)
                 terms = add_folder(terms, manifest, submit.queue, peer, self._say)
         except (OSError, ValueError) as reason:
             raise PeerError(f"the job's files cannot be sent ahead: {reason}") from None
@@ -73,25 +59,5 @@ class ScriptSending:
         elif terms is not None and terms.manifest is None:
             await_standby(peer, job, self._say)
         elif terms is not None and not terms.starts_at_home:
-            runs_programs = any(used.runs_program for used in self._used)
+            runs_programs = terms.programs is not None
             await_folder(peer, job, self._say, runs_programs=runs_programs, is_scheduled=submit.queue.is_scheduled)
-
-    def _find_obstacle(self, peer: ControlClient, submit: Submit) -> str:
-        owners = installed_registry().owners
-        for used in self._used:
-            if used.local and (used.name.startswith(_READS_ELSEWHERE) or not owners[used.name].startswith(OWN)):
-                return f"`{used.name}` needs this device"
-        if len(submit.roots) != 1:
-            return "it does not have exactly one folder"
-        if not submit.standbys:
-            return "it has no standbys"
-        return "" if has_own_standby(peer) else "no other device of yours is online"
-
-
-def _list_patterns(text: str, arguments: Sequence[Any]) -> Iterator[str]:
-    """Any string of the script or its arguments may name inputs. A miss only makes an item wait."""
-    given = (item for value in arguments for item in (value if isinstance(value, list) else [value]))
-    for string in (*re.findall(r'"([^"\n]*)"', text), *(item for item in given if isinstance(item, str))):
-        for word in dict.fromkeys((string, *re.split(r"""[\s'=<>]+""", string))) if len(string) < 4096 else ():
-            if (pattern := re.sub(r"\{[^{}]*,[^{}]*\}", "*", word)).strip("./ "):
-                yield pattern

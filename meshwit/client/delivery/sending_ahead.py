@@ -49,6 +49,10 @@ def await_standby(peer: ControlClient, job: str, say: Callable[[str], None]) -> 
             reported_at = now
             say(sanitize(f"sending the inputs to {name}: {size_text(most)} of {size_text(view.total_bytes)}"))
         time.sleep(POLL_S)
+    if view.stored and view.obstacle:
+        advice = f"keep this device on until `meshwit status {job}` calls it protected" if view.awaits_run else KEEP_ON
+        say(sanitize(f"the job is stored on {', '.join(view.stored)} too, but {view.obstacle}: {advice}"))
+        return []
     if view.stored:
         say(sanitize(f"the job is stored on {', '.join(view.stored)} too, so this device may be switched off"))
     elif not view.is_over:

@@ -21,9 +21,10 @@ from meshwit.client.each.run_recorder import RecordFiles
 from meshwit.client.each.runner import RunInput
 from meshwit.client.jobs import job_submission
 from meshwit.codec import Codec
-from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.delivery import DeliveryTerms, JobKind, NamedProgram
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.control.job_messages import Submit
+from meshwit.peer.delivery.named_programs import find_programs
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.recorded_commands import CommandPlan, pack_input
 from meshwit.programs.run_preparation import CommandOptions
@@ -39,6 +40,8 @@ Job:each(Object:plan, ObjectCollection:inputs)
 """
 KEEP_S: Final = 7 * 86_400.0
 """From its end, once it has been delivered."""
+SCANNED_RUNS_MAX: Final = 1000
+"""The commands of this many runs are searched for programs, which an input may name too."""
 
 
 class EachDetails(msgspec.Struct, frozen=True):
@@ -90,7 +93,14 @@ def submit_runs(
     manifest = msgspec.structs.replace(manifest, late_paths=late_paths, has_unknown_outputs=bool(records.results))
     programs = CommandNeeds(os.fsdecode(plan.text), Path.cwd(), os.environ).programs
     manifest = msgspec.structs.replace(manifest, programs=list(filter(str.isascii, programs)))
-    terms = DeliveryTerms(JobKind.EACH, details=stored, tasks_per_slot=tasks_per_slot)
+    terms = DeliveryTerms(
+        JobKind.EACH,
+        details=stored,
+        tasks_per_slot=tasks_per_slot,
+        command=os.fsencode(plan.text).decode(errors="replace"),
+        programs=_find_programs(plan, runs),
+        names_outside=any(os.path.isabs(path) or path.startswith(b"../") for path in manifest.named),
+    )
     terms = add_folder(terms, manifest, queue, peer, print_message)
     parts = queue.requires, require_local_paths(plan.local_paths).removesuffix(" and not home")
     requires = " and ".join(f"({part})" for part in parts if part)
@@ -107,6 +117,12 @@ def submit_runs(
         delivery=terms,
     )
     return job_submission.submit_detached(peer, submit, Codec(), print_message), terms
+
+
+def _find_programs(plan: CommandPlan, runs: Sequence[RunInput]) -> list[NamedProgram]:
+    sample = runs[:: 1 + len(runs) // SCANNED_RUNS_MAX]
+    commands = (plan.template.command(Inputs(run.values, run.number), os.path.lexists) for run in sample)
+    return find_programs(commands, Path.cwd(), os.environ, {value for run in sample for value in run.values})
 
 
 def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:

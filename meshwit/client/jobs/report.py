@@ -46,6 +46,7 @@ class JobReport(NamedTuple):
     def notes(self, more: str = JSON_LISTS_THEM) -> Iterator[str]:
         """Lines about saved files, retries, warnings and stale files."""
         if self.results is not None:
+            yield from self.incidents.describe_written()
             yield from notes(self.results)
         yield from self.incidents.lines()
         yield from older_lines(self.older, more=more)

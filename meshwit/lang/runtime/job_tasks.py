@@ -21,6 +21,7 @@ from meshwit.lang.syntax.tree import Span
 
 OWN: Final = "meshwit.plugins."
 FALLBACK_CODE: Final = "WIT907"
+_CALLS: Final = (ir.Invoke, ir.InvokeJob)
 
 
 def grid_tasks(script: ir.CompiledScript, job: str) -> list[tuple[ir.Expression, Span, bool]]:
@@ -31,6 +32,22 @@ def grid_tasks(script: ir.CompiledScript, job: str) -> list[tuple[ir.Expression,
     """
     steps = _list_steps(script, job)
     return [(task.call, span, task.files is not None) for task, span in steps if task.call is not None]
+
+
+def list_calls_in_folder(script: ir.CompiledScript, job: str) -> list[ir.Invoke]:
+    """Return the calls that work in the job's folder itself, since no Grid step sends their files with its tasks."""
+    jobs, calls = [job], []
+    for name in jobs:
+        nodes = list(nodes_in(script.jobs[name].body))
+        arrows = (node.arrow for node in nodes if isinstance(node, ir.InvokeControl) and node.activity.leader)
+        sending = (arrow for arrow in arrows if arrow is not None and step_task(script, arrow).files is not None)
+        sent = {node.span for arrow in sending for node in nodes_in(arrow.call) if isinstance(node, _CALLS)}
+        for node in nodes:
+            if isinstance(node, ir.InvokeJob) and node.span not in sent and node.job not in jobs:
+                jobs.append(node.job)
+            elif isinstance(node, ir.Invoke) and node.span not in sent and node.activity.local:
+                calls.append(node)
+    return calls
 
 
 def list_fallbacks(script: ir.CompiledScript, job: str) -> list[Diagnostic]:

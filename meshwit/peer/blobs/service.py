@@ -100,6 +100,11 @@ class BlobService:
 
     # --- fetching --------------------------------------------------------------------------------------------------
 
+    @property
+    def is_fetching(self) -> bool:
+        """Whether any blob is on its way to this device."""
+        return bool(self._fetches)
+
     async def fetch(self, hash: str, size: int, sources: Sequence[PeerId]) -> Path:
         """The file of a blob; fetched from these peers and from others that fetch it, unless it is here.
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from meshwit.model.delivery import DeliveryTerms
+from meshwit.model.delivery import DeliveryTerms, ScriptDetails
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control.views import (
@@ -175,7 +175,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
         memory_max_bytes: limit for one worker process.
         keep_s: seconds for which the outcome is kept after the end.
         standbys: number of standbys, which can take the job over.
-        unchecked: see `job_messages.Submit`, as for `surroundings`.
+        unchecked: see `job_messages.Submit`, as for `surroundings` and `late_delivery`.
         guest: name of the guest without a device who owns the job; empty for the owner of this device.
     """
 
@@ -192,6 +192,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     surroundings: CallerEnvironment | None = None
     queue: JobOptions = NO_OPTIONS
     delivery: DeliveryTerms | None = None
+    late_delivery: ScriptDetails | None = None
     guest: str = ""
 
 

@@ -20,7 +20,7 @@ from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
-from meshwit.model.delivery import DeliveryTerms
+from meshwit.model.delivery import DeliveryTerms, ScriptDetails
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
@@ -81,6 +81,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
         surroundings: of the command, for the job's activities on this device.
         takes_fragments: the client knows `Fragment`.
         brief: the beginnings of long values will do, see `job_socket`.
+        late_delivery: send the job ahead if it turns out to be long, and then deliver its values like this.
     """
 
     keep_s: float = 86400.0
@@ -93,6 +94,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     brief: bool = False
     queue: JobOptions = NO_OPTIONS
     delivery: DeliveryTerms | None = None
+    late_delivery: ScriptDetails | None = None
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):

@@ -227,6 +227,7 @@ class JobSocket:
             surroundings=asked.surroundings,
             queue=asked.queue,
             delivery=asked.delivery,
+            late_delivery=asked.late_delivery,
         )
 
     @contextlib.asynccontextmanager

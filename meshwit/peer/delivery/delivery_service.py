@@ -14,6 +14,7 @@ import os
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -42,6 +43,7 @@ from meshwit.peer.delivery.messages import (
     delivery_folder,
 )
 from meshwit.peer.delivery.missing_folders import describe_missing_folder
+from meshwit.peer.delivery.readiness import Obstacle, SentSoftware, find_obstacle
 from meshwit.peer.delivery.record_feed import RecordFeed
 from meshwit.peer.delivery.sending_ahead import InputSending
 from meshwit.peer.engine import JobEngine
@@ -52,7 +54,7 @@ from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.system import SYSTEM
 from meshwit.system.disks.mount_points import find_mount_point
-from meshwit.workspace.paths import remove_tree
+from meshwit.workspace.paths import display_path, remove_tree
 
 TICK_S: Final = 0.5
 COMMAND_FIRST_S: Final = 5.0
@@ -111,11 +113,11 @@ class DeliveryService:
         self._has_work = asyncio.Event()
         self._replication.is_delivered = self._is_stored_job_delivered
         engine.replicated.on_lead.append(self._restore_environment)
-        engine.replicated.on_new_term.append(self._note_term)
+        engine.replicated.on_new_term.append(self.note_term)
         bulletin.replica.subscribe("due", self._learn)
         for job in self._replication.stored_jobs.specs:
             if (term := self._replication.term(job)) is not None:
-                self._note_term(job, term)
+                self.note_term(job, term)
 
     # --- the submitter -----------------------------------------------------------------------------------------------
 
@@ -140,6 +142,12 @@ class DeliveryService:
         own = read_state(self.folder_of(job) / _TERMS_FILE, _OwnSubmission)
         return own.terms if own else None
 
+    def describe_command(self, job: str) -> dict[str, str]:
+        """Return the `command` and `folder` for the view of a job. Only its owner's devices know them."""
+        spec = self._replication.stored_jobs.specs.get(job)
+        terms = spec.delivery if spec else self.find_own_terms(job) if job.isascii() and job.isalnum() else None
+        return {"command": terms.command, "folder": display_path(terms.folder)} if terms and terms.is_private else {}
+
     def is_pending(self, job: str) -> bool:
         """Whether results of a job have yet to arrive on this device."""
         return job in self._pending
@@ -156,6 +164,25 @@ class DeliveryService:
         """Check now whether a job or plan of this device must wait for its folder, and say why."""
         terms = self.find_own_terms(job)
         return await asyncio.to_thread(describe_missing_folder, terms) if terms else ""
+
+    async def find_obstacle(self, spec: JobSpec, standbys: Sequence[PeerId], *, is_plan: bool = False) -> Obstacle:
+        """Return why the devices that store a job or plan of this one could not finish it."""
+        if (
+            standbys
+            and spec.ticket.kind in ("", JobKind.SCRIPT, JobKind.EACH)
+            and self.sending.suits_only_this_device(spec)
+        ):
+            return Obstacle("no other device meets its requirements")
+        if (terms := spec.delivery) is None or not standbys:
+            return Obstacle()
+        if self.folders.is_stale(spec.id):
+            return Obstacle("a program has worked in the folder itself")
+        missing = await self.sending.list_missing(spec.id, terms, standbys)
+        if is_plan:
+            sent = SentSoftware(terms.software is not None and all(map(self.sending.can_protect, standbys)))
+        else:
+            sent = self.folders.describe_software(spec.id)
+        return find_obstacle(terms, sent, missing, has_views=all(map(self.sending.can_share_software, standbys)))
 
     async def describe(self, job: str) -> DeliveryView:
         """Where the results of a job belong, and whether they have arrived."""
@@ -292,7 +319,8 @@ class DeliveryService:
         if spec.submitter == self._engine.me and (environment := self.find_environment(spec)):
             self._engine.services.worker_service.admission.set_environment(running.id, environment)
 
-    def _note_term(self, job: str, term: Term) -> None:
+    def note_term(self, job: str, term: Term) -> None:
+        """Expect the results of a leader, if its job has terms."""
         spec = self._replication.stored_jobs.specs.get(job)
         if spec is not None and spec.delivery is not None and not spec.delivery.may_expire:
             due, me = _DueResults(job, spec.origin, spec.submitter, term.epoch), self._engine.me

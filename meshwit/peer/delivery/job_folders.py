@@ -11,21 +11,25 @@ import contextlib
 import logging
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
 
-from meshwit.lazy import lazy_module
-from meshwit.model.delivery import DeliveryTerms, JobKind
+from meshwit.model.delivery import DeliveryTerms, JobKind, NamedProgram
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.messages import RecordQuery
+from meshwit.peer.delivery.readiness import SentSoftware, can_send_untraced
 from meshwit.peer.delivery.record_feed import RecordFeed
+from meshwit.peer.delivery.software_sending import SoftwareSending
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.value_effects import recapture_changes, set_logging
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
+from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import ChangesRecord, JobSpec, decode_body
 from meshwit.peer.replication.store.replay import Replay
 from meshwit.pycall.caller_context import CallerContext
@@ -34,11 +38,12 @@ from meshwit.system.home import find_homes
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.change_delivery import FolderArrival
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
-from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, SoftwareManifest, decode_sets
+from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.manifest import (
     FolderManifest,
     ManifestSurvey,
+    add_manifest,
     find_room,
     list_blobs,
     load_manifest,
@@ -49,13 +54,13 @@ from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.journal_folders import hold_lock, journal_path, undo_folder
 from meshwit.workspace.entries import StoredContent
 from meshwit.workspace.file_view.availability import FILE_VIEW
-from meshwit.workspace.paths import remove_tree
-
-_served_views = lazy_module("meshwit.peer.jobs.caller_access.served_views")  # these two exist only on Linux
-_sent_software = lazy_module("meshwit.workspace.file_view.sent_software")
+from meshwit.workspace.paths import remove_tree, status_of
 
 TRACE_EVERY_S: Final = 0.7
 WAIT_S: Final = 0.5
+READING_SHARE: Final = 0.2
+"""The share of the time in which the folder of a running job is read. More would slow its tasks down."""
+_READING_TURN_S: Final = 0.05
 _log = logging.getLogger(__name__)
 
 
@@ -73,13 +78,39 @@ class DeliveryState(Protocol):
 
 @dataclass(slots=True)
 class _OpenFolder:
-    """`unrecorded` are sets that the records lack, besides those that `reader` has yet to find."""
+    """The folder of a job that is led here.
+
+    Attributes:
+        unrecorded: sets that the records lack, besides those that `reader` has yet to find.
+        is_withheld: no sets are recorded yet, since the standbys are not ready for them.
+        is_stale: see `FolderState`.
+    """
 
     setup: FolderSetup
     reader: LogReader
     unrecorded: list[ChangeSet] = field(default_factory=list)
     tracing: asyncio.Task[None] | None = None
     has_sent_software: bool = False
+    is_sending_software: bool = False
+    software: SentSoftware = field(default_factory=SentSoftware)
+    is_withheld: bool = False
+    is_stale: bool = False
+
+
+class _ReadingPace:
+    """Keeps a survey to `READING_SHARE` of the time, and ends it with its job."""
+
+    def __init__(self, running: RunningJob) -> None:
+        self._running, self._began = running, time.monotonic()
+
+    def __call__(self, _done: int, _total: int) -> None:
+        if (busy_s := time.monotonic() - self._began) > _READING_TURN_S:
+            until = self._began + busy_s / READING_SHARE
+            while time.monotonic() < until and not self._running.ended.is_set():
+                time.sleep(_READING_TURN_S)
+            self._began = time.monotonic()
+        if self._running.ended.is_set():
+            raise InterruptedError("the job has ended")
 
 
 class JobFolders:
@@ -110,6 +141,8 @@ class JobFolders:
                 ):
                     await asyncio.sleep(WAIT_S)
                 opened = await asyncio.to_thread(self._open_home, spec, setup, encoded)
+            elif spec.is_amended and not encoded:
+                raise ValueError("it was still being sent")
             else:
                 first = [] if encoded else [await self._find_base(spec)]
                 opened = await asyncio.to_thread(self._open_stand_in, setup, encoded, first)
@@ -124,9 +157,11 @@ class JobFolders:
         """Add the new sets of a job that is led here to its records."""
         if (opened := self._open.get(job)) is None:
             return
-        sets, opened.unrecorded = opened.unrecorded, []
-        sets += (logged.change_set for logged in opened.reader.read() if not logged.is_foreign)
-        if sets:
+        new = [logged.change_set for logged in opened.reader.read() if not logged.is_foreign]
+        opened.unrecorded += new
+        opened.is_stale |= any(change_set.is_incomplete for change_set in new)
+        if opened.unrecorded and not opened.is_withheld:
+            sets, opened.unrecorded = opened.unrecorded, []
             outputs = [(blob.hash, blob.size) for change_set in sets for blob in change_set.outputs]
             inputs = [(blob.hash, blob.size) for change_set in sets for blob in change_set.inputs]
             self._replication.record_changes(
@@ -148,22 +183,32 @@ class JobFolders:
         return opened is not None and opened.tracing is not None and not opened.has_sent_software
 
     def is_sending_software(self, job: str) -> bool:
-        """Whether that has begun."""
-        opened = self._open.get(job)
-        trace = opened and opened.tracing and not opened.tracing.done() and opened.setup.trace
-        return bool(trace and trace.exists() and self.awaits_software(job))
+        """Whether some are on their way."""
+        return job in self._open and self._open[job].is_sending_software
+
+    def describe_software(self, job: str) -> SentSoftware:
+        """Return what has arrived."""
+        return self._open[job].software if job in self._open else SentSoftware()
+
+    def is_stale(self, job: str) -> bool:
+        """Whether a job that is led here has made changes which its standbys cannot know."""
+        return job in self._open and self._open[job].is_stale
 
     def _describe(self, spec: JobSpec, epoch: int, replay: Replay | None) -> FolderSetup:
-        engine, place = self._engine, self._deliveries.folder_of(spec.id)
-        is_home = spec.submitter == engine.me
-        terms = self._deliveries.find_own_terms(spec.origin) if is_home else spec.delivery
+        terms = self._deliveries.find_own_terms(spec.origin) if spec.submitter == self._engine.me else spec.delivery
         if terms is None:
             raise PeerError("this device no longer knows the job's folder")
         environment = self._deliveries.find_environment(spec) or CallerEnvironment()
+        return self._make_setup(spec, epoch, replay, terms.folder, environment)
+
+    def _make_setup(
+        self, spec: JobSpec, epoch: int, replay: Replay | None, folder: bytes, environment: CallerEnvironment
+    ) -> FolderSetup:
+        place, is_home = self._deliveries.folder_of(spec.id), spec.submitter == self._engine.me
         has_standby = spec.standbys and self._has_standby()
         caller = CallerContext("", environment=environment.variables)
         return FolderSetup(
-            folder=Path(os.fsdecode(terms.folder)),
+            folder=Path(os.fsdecode(folder)),
             log=(place if is_home else place / f"term-{epoch}") / change_log.FILE,
             title=spec.title or spec.name,
             epoch=epoch,
@@ -180,7 +225,8 @@ class JobFolders:
         running.folder_setup, running.roots = opened.setup, (opened.setup.folder,)
         base = next((change_set.base for change_set in reversed(opened.unrecorded) if change_set.base), None)
         if opened.setup.trace is not None and base is not None:
-            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base))
+            programs = spec.delivery.programs if spec.delivery else None
+            opened.tracing = asyncio.create_task(self._send_software(spec.id, opened, base, programs))
         self.record_changes(spec.id)
 
     # --- the submitter -----------------------------------------------------------------------------------------------
@@ -215,46 +261,112 @@ class JobFolders:
     def _make_base(self, manifest: FolderManifest) -> ChangeSet:
         return ChangeSet(base=store_manifest(manifest, self._store), inputs=list_blobs(manifest.entries))
 
-    async def _send_software(self, job: str, opened: _OpenFolder, base: StoredContent) -> None:
-        setup, size = opened.setup, 0
-        assert setup.trace is not None
-        while not setup.trace.exists():
+    async def add_software(self, terms: DeliveryTerms, variables: Mapping[str, str]) -> DeliveryTerms:
+        """Add the named programs to the terms of a scheduled job, which may start without any run on this device."""
+        if terms.programs is None or terms.manifest is None or terms.starts_at_home:
+            return terms
+        if not (self._has_views and self._has_standby() and can_send_untraced(terms.programs)):
+            return terms
+        try:
+            sending = await self._begin_sending(StoredContent(*terms.manifest), terms.programs, variables)
+            taken = await asyncio.to_thread(sending.take, None)
+        except (OSError, ValueError) as reason:
+            raise PeerError(f"the job's programs cannot be sent ahead: {reason}") from None
+        assert taken.software is not None
+        inputs = [*terms.inputs, *((blob.hash, blob.size) for blob in taken.inputs)]
+        return msgspec.structs.replace(terms, software=(taken.software.hash, taken.software.size), inputs=inputs)
+
+    async def _begin_sending(
+        self, base: StoredContent, programs: Sequence[NamedProgram], variables: Mapping[str, str]
+    ) -> SoftwareSending:
+        return await asyncio.to_thread(SoftwareSending, self._engine, base, programs, variables, self._list_private())
+
+    async def _send_software(
+        self, job: str, opened: _OpenFolder, base: StoredContent, programs: Sequence[NamedProgram] | None
+    ) -> None:
+        trace, sent_size = opened.setup.trace, -1
+        assert trace is not None
+        while not (trace.exists() or (programs is not None and can_send_untraced(programs))):
             await asyncio.sleep(TRACE_EVERY_S)
         try:
-            survey = await asyncio.to_thread(self._begin_survey, setup, base)
+            opened.is_sending_software = True
+            sending = await self._begin_sending(base, programs or (), opened.setup.variables)
             while True:
-                if size < (size := setup.trace.stat().st_size):
-                    change_set = await asyncio.to_thread(self._take_software, survey, setup)
+                if (size := status.st_size if (status := status_of(trace)) else 0) > sent_size:
+                    opened.is_sending_software, sent_size = True, size
+                    change_set = await asyncio.to_thread(_take_software, sending, opened.setup)
                     self.record_changes(job)  # the changes that it may have seen come first
                     opened.unrecorded.append(change_set)
                     self.record_changes(job)
-                elif not opened.has_sent_software:
+                    traced = await asyncio.to_thread(sending.list_traced, trace, size) if size else None
                     await asyncio.shield(self._replication.secured(job))
-                    opened.has_sent_software = size == setup.trace.stat().st_size
+                    opened.software = SentSoftware(has_named=True, traced=traced)
+                else:
+                    opened.is_sending_software, opened.has_sent_software = False, size > 0
                 await asyncio.sleep(TRACE_EVERY_S)
         except (OSError, ValueError) as reason:
+            opened.is_sending_software = False
             _log.warning("the programs of the job %s cannot be sent ahead: %s", job, reason)
 
-    def _begin_survey(self, setup: FolderSetup, base: StoredContent) -> Any:
-        manifest = load_manifest(base, self._store)
-        exported = _sent_software.ExportedFiles(manifest.folder, setup.variables, self._list_private())
-        return _sent_software.SoftwareSurvey(manifest, exported, self._store, self._find_room())
+    # --- a job that is running already; see `job_protection` ---------------------------------------------------------
 
-    def _take_software(self, survey: Any, setup: FolderSetup) -> ChangeSet:
-        entries, read_only = survey.take(setup.trace, setup.variables)
-        profile = _served_views.describe_caller(self._engine.me, os.fsencode(setup.folder), setup.variables)
-        encoded = msgspec.msgpack.encode(msgspec.structs.replace(profile, variables={}))
-        software = SoftwareManifest(entries, read_only, str(self._engine.capabilities["arch"]), encoded)
-        with hold_lock(setup.log.with_suffix(".lock")):  # a run whose changes were read is in the log by then
-            return ChangeSet(software=store_manifest(software, self._store), inputs=list_blobs(entries))
+    async def open_late(
+        self,
+        running: RunningJob,
+        spec: JobSpec,
+        terms: DeliveryTerms,
+        manifest: FolderManifest,
+        environment: CallerEnvironment,
+    ) -> DeliveryTerms:
+        """Log a job's changes from now on, fill in its manifest, and return its terms with that.
+
+        Raises OSError, ValueError and ScriptProcessError.
+        """
+        leaders, pace = self._engine.leader_service, _ReadingPace(running)
+        setup = self._make_setup(spec, running.epoch, None, manifest.folder, environment)
+        setup.log.parent.mkdir(0o700, parents=True, exist_ok=True)
+        earlier, is_incomplete = await leaders.evaluate(running, set_logging, setup)
+        log = ChangeLog(setup.log, setup.folder, self._store, may_omit=True)
+        # Only what is in a set counts as an output for `meshwit result --out`.
+        stamp = await asyncio.to_thread(log.capture, (os.fsencode(path) for path in earlier if not os.path.isabs(path)))
+        survey = await asyncio.to_thread(ManifestSurvey, manifest, self._store, self._list_private(), self._find_room())
+        taken = await asyncio.to_thread(survey.take, pace)
+        await leaders.evaluate(running, recapture_changes, stamp)
+        terms = await asyncio.to_thread(lambda: add_manifest(terms, taken, self._store, survey.describe_unsent()))
+        if running.ended.is_set():
+            raise InterruptedError("the job has ended")
+        spec = msgspec.structs.replace(spec, delivery=terms)
+        base = ChangeSet(base=_manifest_of(spec), inputs=list_blobs(taken.entries))
+        first = [ChangeSet(is_incomplete=True), base] if is_incomplete else [base]
+        self._adopt(running, spec, _OpenFolder(setup, LogReader(setup.log), first, is_withheld=True))
+        return msgspec.structs.replace(terms, is_late=True)
+
+    def list_unrecorded_blobs(self, job: str) -> list[BlobRef]:
+        """Return the blobs that the standbys will need for `record_late`."""
+        sets = self._open[job].unrecorded if job in self._open else ()
+        return list({(blob.hash, blob.size): None for each in sets for blob in (*each.outputs, *each.inputs)})
+
+    def record_late(self, job: str) -> None:
+        """Record the folder from `open_late` and all changes so far. A standby gets either all of that or nothing."""
+        if (opened := self._open.get(job)) is not None:
+            opened.is_withheld = False
+            self.record_changes(job)
+
+    async def abandon_late(self, running: RunningJob) -> None:
+        """Reverse `open_late`, so that a job which cannot be protected stops copying its outputs."""
+        if not running.ended.is_set():
+            self.close(running.id)
+            with contextlib.suppress(ScriptProcessError):
+                await self._engine.leader_service.evaluate(running, set_logging, None)
 
     # --- a standby ---------------------------------------------------------------------------------------------------
 
     async def _find_base(self, spec: JobSpec) -> ChangeSet:
         """The first set of a job that starts here: its manifest, with the outputs of the job that it follows."""
         manifest = await asyncio.to_thread(load_manifest, _manifest_of(spec), self._store)
+        software = StoredContent(*spec.delivery.software) if spec.delivery and spec.delivery.software else None
         if not manifest.follows:
-            return ChangeSet(base=_manifest_of(spec))
+            return ChangeSet(base=_manifest_of(spec), software=software)
         state, query, deadline = (
             FolderState(self._store),
             RecordQuery(manifest.follows, changes=True),
@@ -277,7 +389,8 @@ class JobFolders:
         blobs = [(part.hash, part.size) for part in parts if isinstance(part, StoredContent)]
         if failure := await self._engine.services.blobs.fetch(blobs, self._engine.linked_peers()):
             raise PeerError(failure)
-        return await asyncio.to_thread(lambda: self._make_base(state.overlay(manifest)))
+        base = await asyncio.to_thread(lambda: self._make_base(state.overlay(manifest)))
+        return msgspec.structs.replace(base, software=software)
 
     def _open_stand_in(self, setup: FolderSetup, encoded: Sequence[bytes], first: list[ChangeSet]) -> _OpenFolder:
         place, state = setup.log.parent, FolderState(self._store)
@@ -296,6 +409,12 @@ class JobFolders:
         with contextlib.suppress(FileNotFoundError):
             reader.offset = setup.log.stat().st_size
         return _OpenFolder(setup._replace(folder=stand_in.folder), reader, first)
+
+
+def _take_software(sending: SoftwareSending, setup: FolderSetup) -> ChangeSet:
+    change_set = sending.take(setup.trace if setup.trace and setup.trace.exists() else None)
+    with hold_lock(setup.log.with_suffix(".lock")):  # a run whose changes were read is in the log by then
+        return change_set
 
 
 def _manifest_of(spec: JobSpec) -> StoredContent:

@@ -87,7 +87,9 @@ class SendingView(msgspec.Struct, frozen=True):
         refused: why these cannot.
         is_over: the job has ended, so nothing needs to be sent.
         awaits_software: the programs that its first runs use, if it has any, have yet to follow.
-        is_sending_software: those runs have started.
+        is_sending_software: some are on their way.
+        obstacle: why the devices that store the job could not finish it.
+        awaits_run: a run that ends on this device can change that.
     """
 
     total_bytes: int = 0
@@ -97,6 +99,8 @@ class SendingView(msgspec.Struct, frozen=True):
     is_over: bool = False
     awaits_software: bool = False
     is_sending_software: bool = False
+    obstacle: str = ""
+    awaits_run: bool = False
 
 
 def delivery_folder(profile: Path, job: str) -> Path:

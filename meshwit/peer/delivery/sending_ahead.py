@@ -4,19 +4,41 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
 
 from meshwit.blob import size_text
 from meshwit.files.blob_store import SPARE_BYTES
+from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.delivery.job_secrets import PrivatePartStore
-from meshwit.peer.delivery.messages import SendingView
+from meshwit.peer.delivery.messages import JobId, SendingView
 from meshwit.peer.engine import JobEngine
+from meshwit.peer.leader.steps.eligibility import left_to_worker, with_programs
+from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
+from meshwit.peer.protocol.peer_calls import PROTECTS_JOBS
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
+from meshwit.workspace.file_view.availability import FILE_VIEW
+
+_OFFERED_MAX: Final = 10_000
+"""The blobs in one request, which must fit into a message."""
+_OFFER_S: Final = 86_400.0
+"""The files of a job can take hours. A stalled transfer or a lost link ends the request by itself."""
+_GIVE_WAY_S: Final = 0.05
+_ANSWERS_MAX: Final = 256
+"""Answers about programs that are remembered; a forgotten one costs a request."""
+
+
+class _OfferedFiles(msgspec.Struct, frozen=True):
+    job: JobId
+    blobs: list[BlobRef]
 
 
 class InputSending:
@@ -27,8 +49,11 @@ class InputSending:
         self._engine, self._private = engine, private
         self._replication = engine.replicated.replication
         self._receiving: dict[str, Sequence[BlobRef]] = {}
+        self._missing: dict[tuple[str, PeerId], set[bytes]] = {}
         self._replication.is_own, self._replication.admit = engine.mesh.is_own, self.admit
         engine.services.calls.serve("received-bytes", str, self._count_received)
+        engine.services.calls.serve("offered-files", _OfferedFiles, self._fetch_offered)
+        engine.services.calls.serve("missing-programs", list[bytes], self._list_missing_here)
 
     async def admit(self, spec: JobSpec, holders: Sequence[PeerId]) -> None:
         """Fetch all that this device needs to lead a job, if it may and has room. Raises CannotLeadError."""
@@ -41,7 +66,7 @@ class InputSending:
             except PeerError as error:
                 raise CannotLeadError(error.message) from None
         if spec.delivery is not None and spec.submitter != engine.me:
-            await asyncio.to_thread(self._check_room, spec)
+            await asyncio.to_thread(self._check_room, blobs, has_folder=spec.has_folder)
         self._receiving[spec.id] = blobs
         try:
             if failure := await engine.services.blobs.fetch(blobs, holders):
@@ -54,8 +79,7 @@ class InputSending:
         spec, tracked = self._replication.stored_jobs.specs.get(job), self._replication.core.jobs.get(job)
         if spec is None or tracked is None or tracked.is_over or not tracked.is_led_here:
             return SendingView(is_over=True)
-        standbys = tracked.replicas.standbys
-        ready = [peer for peer, standby in standbys.items() if standby.has]
+        standbys, ready = tracked.replicas.standbys, self.list_ready(job)
         return await self.describe(job, spec, ready, standbys.keys() - ready, tracked.replicas.refused)
 
     async def describe(
@@ -80,10 +104,85 @@ class InputSending:
             refused={mesh.name_of(peer): reason for peer, reason in reasons.items()},
         )
 
-    def _check_room(self, spec: JobSpec) -> None:
-        total = sum(size for _, size in spec.arguments.blobs)
-        copies = 2 if spec.has_folder else 1  # a new leader also lays the files out
-        needed = copies * total - self._measure(spec.arguments.blobs)
+    def list_ready(self, job: str) -> list[PeerId]:
+        """Return the standbys that store a job which is led here."""
+        tracked = self._replication.core.jobs.get(job)
+        return [peer for peer, standby in tracked.replicas.standbys.items() if standby.has] if tracked else []
+
+    def can_protect(self, peer: PeerId) -> bool:
+        """Whether a peer could take the folder of a running job, or the programs of a scheduled one."""
+        return self._engine.mesh.is_own(peer) and PROTECTS_JOBS in self._find_capabilities(peer)
+
+    def can_share_software(self, peer: PeerId) -> bool:
+        """Whether a peer can run programs that this device has sent ahead."""
+        own, other = self._engine.capabilities, self._find_capabilities(peer)
+        return own.get(FILE_VIEW) is True and other.get(FILE_VIEW) is True and own["arch"] == other.get("arch")
+
+    def suits_only_this_device(self, spec: JobSpec) -> bool:
+        """Whether every other linked device is known to fail a job's `--requires`."""
+        if spec.needs is None or not spec.needs.requires:
+            return False
+        workers = self._engine.leader_service.workers.values()
+        settings = with_programs(with_job_needs(StepSettings(), spec.needs), (), workers)
+        return all(left_to_worker(worker, (), settings) is None for worker in workers if not worker.home)
+
+    def _find_capabilities(self, peer: PeerId) -> Mapping[str, object]:
+        worker = self._engine.leader_service.workers.get(peer)
+        return (worker.capabilities if worker else None) or {}
+
+    async def list_missing(self, job: str, terms: DeliveryTerms, peers: Sequence[PeerId]) -> set[bytes]:
+        """Return the words of a job's programs that are not in its folder, and that no peer reports as installed."""
+        words = [
+            program.word
+            for program in terms.programs or ()
+            if program.file and (b"/" not in program.word or program.word.startswith((b"/", b"~", b"../")))
+        ]
+        if len(self._missing) > _ANSWERS_MAX:
+            self._missing.clear()
+        missing, calls = set(words), self._engine.services.calls
+        for peer in peers if words else ():
+            with contextlib.suppress(PeerError):
+                if (job, peer) not in self._missing:
+                    self._missing[job, peer] = await calls.call(peer, "missing-programs", words, set[bytes], 2.0)
+                missing &= self._missing[job, peer]
+        return missing
+
+    async def _list_missing_here(self, peer: PeerId, words: list[bytes]) -> list[bytes]:
+        if not self._engine.mesh.is_own(peer):
+            raise PeerError("belongs to another person")
+        return await asyncio.to_thread(lambda: [word for word in words if not shutil.which(os.fsdecode(word))])
+
+    async def send_slowly(self, job: str, blobs: list[BlobRef], standby: PeerId) -> str:
+        """Have a standby fetch files of a running job, behind those of tasks. Returns the error, if any."""
+        try:
+            for first in range(0, len(blobs), _OFFERED_MAX):
+                offer = _OfferedFiles(job, blobs[first : first + _OFFERED_MAX])
+                await self._engine.services.calls.call(standby, "offered-files", offer, object, _OFFER_S)
+        except PeerError as error:
+            return error.message
+        return ""
+
+    async def _fetch_offered(self, peer: PeerId, offer: _OfferedFiles) -> None:
+        engine, stored = self._engine, self._replication.stored_jobs
+        if not (engine.mesh.is_own(peer) and offer.job in stored.specs and stored.specs[offer.job].submitter == peer):
+            raise PeerError("has no such job of yours")
+        try:
+            await asyncio.to_thread(self._check_room, offer.blobs, has_folder=True)
+        except CannotLeadError as reason:
+            raise PeerError(str(reason)) from None
+        for name, size in offer.blobs:
+            while engine.is_fetching:
+                await asyncio.sleep(_GIVE_WAY_S)
+            if offer.job not in stored.specs or self._replication.is_over(offer.job):
+                return
+            if failure := await engine.services.blobs.fetch([(name, size)], [peer]):
+                raise PeerError(failure)
+            stored.pins.add(offer.job, [name])
+
+    def _check_room(self, blobs: Sequence[BlobRef], *, has_folder: bool) -> None:
+        total = sum(size for _, size in blobs)
+        copies = 2 if has_folder else 1  # a new leader also lays the files out
+        needed = copies * total - self._measure(blobs)
         if (free := shutil.disk_usage(self._engine.blobs.folder).free) < needed + min(needed, SPARE_BYTES):
             raise CannotLeadError(f"has {size_text(free)} free, too little for inputs of {size_text(total)}")
 

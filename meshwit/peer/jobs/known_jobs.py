@@ -332,6 +332,7 @@ class KnownJobs:
             picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
             has_tasks=self._leader_service.has_tasks(job),
             waiting=job.waiting,
+            protection=job.protection if state is JobState.RUNNING else "",
             overdue=describe_overdue(job.overdue, ticket.kind) if state is JobState.RUNNING else "",
             **ticket_fields(ticket),
             **expected,
@@ -426,4 +427,4 @@ def _rank(view: JobView) -> tuple[int, bool, int]:
     else:
         state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
     # For a held job the view with the question is better, for a running one the leader's, which has numbers.
-    return state, bool(view.held_question), view.done + bool(view.peers) + view.has_tasks
+    return state, bool(view.held_question), view.done + bool(view.peers) + view.has_tasks + bool(view.protection)

@@ -13,6 +13,7 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.files.received_files import has_deferred_write
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import Effect
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.main import send
@@ -67,7 +68,7 @@ def _learn(leader: JobLeader, history: DecodedHistory, now: float) -> list[Effec
 
 
 def learn_results(
-    leader: JobLeader, codec: Codec, now: float, message: KeptResults, buffers: Sequence[Buffer]
+    leader: JobLeader, codec: Codec, now: float, message: KeptResults, buffers: Sequence[Buffer], peer: PeerId
 ) -> list[Effect]:
     """Give a leader the results that a worker kept for an earlier one."""
     numbers = message.items.numbers
@@ -76,7 +77,10 @@ def learn_results(
     except CodecError:
         return []
     is_valid = isinstance(values, list) and len(values) == len(numbers) and not any(map(has_deferred_write, values))
-    return leader.learned(message.path, numbers, values, now) if is_valid else []
+    if not is_valid:
+        return []
+    leader.journal.note_device(message.path, numbers, leader.names.get(peer, ""), None)
+    return leader.learned(message.path, numbers, values, now)
 
 
 def add_warnings(leader: JobLeader, _codec: Codec, _now: float, warnings: list[Diagnostic]) -> list[Effect]:

@@ -47,6 +47,7 @@ from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.package_versions import (
     DELIVERY,
+    LATE_DELIVERY,
     PREPARED_WRITES,
     RECORDS_FORMAT_2,
     describe_mismatch,
@@ -119,7 +120,9 @@ class ReplicatedJobs:
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = installed_software(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY | PREPARED_WRITES
+        self._software = (
+            installed_software(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY | LATE_DELIVERY | PREPARED_WRITES
+        )
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -322,7 +325,7 @@ class ReplicatedJobs:
         running.keeps_unchecked = spec.keep_unchecked
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
-        self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)
+        self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news, leader.names)
         for prepare in self.on_lead:
             prepare(running, spec)
         return running
@@ -492,7 +495,7 @@ class ReplicatedJobs:
         elif message.blobs and peer != self._me:
             return self._spawn(self._take_results_with_blobs(running, peer, message, buffers))
         else:
-            self._apply(running, recovered_values.learn_results, message, buffers)
+            self._apply(running, recovered_values.learn_results, message, buffers, peer)
         return None
 
     def _is_usable(self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults) -> bool:
@@ -513,7 +516,7 @@ class ReplicatedJobs:
         self, running: RunningJob, peer: PeerId, message: KeptResults, buffers: Sequence[Buffer]
     ) -> None:
         if not await self._fetch(message.blobs, [peer]):
-            self._apply(running, recovered_values.learn_results, message, buffers)
+            self._apply(running, recovered_values.learn_results, message, buffers, peer)
 
     def _apply(self, running: RunningJob, function: Callable[..., list[Effect]], *arguments: Any) -> None:
         self._leader_service.perform(running, self._leader_service.apply(running.leader, function, *arguments))

@@ -76,10 +76,21 @@ class TaskFolder:
         self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.access_log.append)
         self._writing.job, self.is_stand_in = job, self._writing.stand_in is not None
         self._writing.title, self._writing.is_effect = title, True
+        self.set_logging(setup, ())
+
+    def set_logging(self, setup: FolderSetup | None, running: Sequence[StepRun]) -> None:
+        """Log the job's changes from now on, including those of the `running` steps; without a `setup`, stop."""
         self._setup, self._log = setup, None
         self._changing: set[int] = set()
         if setup is not None:
             self._log = change_log.ChangeLog(setup.log, setup.folder, self._blobs, may_omit=not self.is_stand_in)
+        for step in running:
+            self.open_step(step)
+
+    def recapture(self, skipped: bytes) -> None:
+        """See `ChangeLog.recapture`. Only here does it never coincide with the commit of a run."""
+        assert self._log is not None
+        self._log.recapture(skipped)
 
     def open_step(self, step: StepRun) -> None:
         """Prepare for a step of a job whose changes are logged."""
@@ -92,6 +103,8 @@ class TaskFolder:
         described = recorded_runs.RecordedStep(step.path, step.total, partial(_list_arguments, step))
         with self._log.locked():
             runs = kind(self._writing, described, self._setup, self._log)
+        if step.number in self._runs:
+            runs.take_over(self._runs[step.number][1])
         self._add_runs(step, runs)
         step.gate, step.parks_failures = ItemGate(step.scheduler, runs, step.settled), self.is_stand_in
 

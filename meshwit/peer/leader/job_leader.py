@@ -236,6 +236,14 @@ class JobLeader(Leader):
         """A running step, if the peer was given items of it."""
         return self._assigned_step(number, peer)
 
+    def list_steps(self) -> list[StepRun]:
+        """Return the running steps."""
+        return list(self._dispatcher.steps.values())
+
+    def list_changed_files(self) -> tuple[list[str], bool]:
+        """See `FileSummary.list_changed`."""
+        return self._files.list_changed()
+
     def is_own_worker(self, peer: PeerId) -> bool:
         """Whether a peer is this one, whose tasks use the job's folder directly."""
         return peer in self._dispatcher.workers and self._dispatcher.workers[peer].home
@@ -418,7 +426,7 @@ class JobLeader(Leader):
                     self._made.add(request, since)
                     return
                 if isinstance(request, StepCommand) and (request.grouping.count if request.grouping else request.items):
-                    self._reporter.count_earlier_step()
+                    self._reporter.count_earlier_step(request, self.journal, has_failed=answer.failure is not None)
                 self._answer(request.path, answer)
 
     def _hold(self, now: float) -> bool:

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, assert_never
+from typing import Any, Final, TypeVar, assert_never
 
 import msgspec
 
@@ -85,6 +85,7 @@ from meshwit.peer.sched.effects import Assign
 from meshwit.plugins.registry import Registry
 from meshwit.pycall.caller_context import CallerContext
 
+T = TypeVar("T")
 QUICK_CALLS_PER_TURN: Final = 100
 """Quick calls that a job makes one after the other, in about 5 ms, before others have a turn."""
 LANES_INTERVAL_S: Final = 0.1
@@ -264,6 +265,12 @@ class LeaderService:
         if isinstance(leader, LeaderProxy):
             return leader.request("apply", function, *arguments)
         return function(leader, self._codec, self._loop.time(), *arguments)
+
+    async def evaluate(self, running: RunningJob, function: Callable[..., T], *arguments: Any) -> T:
+        """Return `function(leader, *arguments)` from the leader's process. Unlike `apply`, it causes no effects."""
+        if isinstance(running.leader, LeaderProxy):
+            return await running.leader.evaluate(function, *arguments)
+        return function(running.leader, *arguments)
 
     def run(self, running: RunningJob, elapsed: float = 0.0) -> None:
         """Start a job, which has run for `elapsed` seconds under other leaders."""

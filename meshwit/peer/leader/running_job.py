@@ -75,6 +75,7 @@ class RunningJob:
         waiting: `Leader.why_waiting` as of a few seconds ago.
         overdue: likewise `ItemLog.list_overdue`.
         folder_setup: if its folder was sent ahead.
+        protection: see `JobView`.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
     """
@@ -106,7 +107,7 @@ class RunningJob:
         self.released = False
         self.borrows = self.verifies_all = self.keeps_unchecked = False
         self.activities: set[str] | None = None
-        self.waiting = ""
+        self.waiting = self.protection = ""
         self.overdue: list[ItemView] = []
         self.folder_setup: FolderSetup | None = None
         self.submitter: PeerId | None = None

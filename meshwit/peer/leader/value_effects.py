@@ -102,6 +102,19 @@ def open_folder(
     return []
 
 
+def set_logging(leader: JobLeader, setup: FolderSetup | None) -> tuple[list[str], bool]:
+    """Call `TaskFolder.set_logging` for a running job. Returns its earlier changes, as `list_changed_files`."""
+    assert leader.folder is not None
+    leader.folder.set_logging(setup, leader.list_steps())
+    return leader.list_changed_files()
+
+
+def recapture_changes(leader: JobLeader, skipped: bytes) -> None:
+    """See `TaskFolder.recapture`."""
+    assert leader.folder is not None
+    leader.folder.recapture(skipped)
+
+
 def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
     """Pair each item of a batch for another peer with the files that it reads, and any item with its program."""
     step = leader.file_step(assign.step, assign.peer)

@@ -22,6 +22,8 @@ RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
 0.1.0 that joins during the job lacks it, so it declines to be a standby."""
 DELIVERY: Final = {"meshwit-delivery": "1"}
 """Required by a job that peers up to version 0.1.1 would lead wrongly, since they ignore parts of its `JobSpec`."""
+LATE_DELIVERY: Final = {"meshwit-late-delivery": "1"}
+"""Required by a job that got its `DeliveryTerms` while it ran. Peers up to version 0.1.2 would not store them."""
 PREPARED_WRITES: Final = {"meshwit-prepared-writes": "1"}
 """Required by a job with a step that peers up to version 0.1.2 would replay as single calls."""
 _OWN: Final = package_of(__name__)

@@ -6,6 +6,8 @@ from typing import Final
 
 import msgspec
 
+PROTECTS_JOBS: Final = "jobs.protects"
+"""The capability of peers that take the folder of a running job, and the programs of a scheduled one."""
 ANSWERS_CALLS: Final = "jobs.calls"
 """The capability of a peer that knows these messages."""
 

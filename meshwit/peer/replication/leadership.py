@@ -58,6 +58,10 @@ class Leadership:
 
     # --- requests of this peer ---------------------------------------------------------------------------------------
 
+    def prefer_standbys(self, is_preferred: Callable[[str, PeerId], bool]) -> None:
+        """Give a job only the standbys that pass this test, as long as there are any."""
+        self._logs.is_preferred = is_preferred
+
     def lead(self, job_id: str, standbys: int, now: float) -> list[do.Effect]:
         """Lead a new job; its first record is on its way to the disk."""
         job = self.jobs[job_id] = TrackedJob(OwnEvent.SUBMITTED, Term(1, 0, self.me), now)

@@ -26,6 +26,7 @@ class LogReplication:
 
     Attributes:
         candidates: possible standbys, best first.
+        is_preferred: while a job has such a candidate, it gets no others.
     """
 
     def __init__(
@@ -38,6 +39,7 @@ class LogReplication:
     ) -> None:
         self._may_hold = may_hold
         self.candidates: tuple[PeerId, ...] = ()
+        self.is_preferred: Callable[[str, PeerId], bool] = lambda *_: False
         self._me = me
         self._jobs = jobs
         self._linked = linked
@@ -62,11 +64,14 @@ class LogReplication:
     def _appoint(self, job_id: str, job: TrackedJob, first: Sequence[PeerId] = ()) -> bool:
         replicas, changed = job.replicas, False
         able = [peer for peer in (*first, *self.candidates) if peer in self._linked and peer in self.candidates]
-        for peer in dict.fromkeys(able):
+        preferred = [peer for peer in able if peer not in replicas.refused and self.is_preferred(job_id, peer)]
+        for peer in dict.fromkeys(preferred or able):
             if len(replicas.standbys) >= job.standbys_wanted:
                 break
             if peer not in replicas.standbys and peer not in replicas.refused and self._may_hold(job_id, peer):
                 replicas.standbys[peer] = Standby()
+                if not preferred:
+                    replicas.unpreferred |= {peer}
                 job.standbys = (*job.standbys, peer)
                 self._effects.add(do.SendSpec(peer, job_id, job.term))
                 changed = True

@@ -7,8 +7,9 @@ durable.
 
 from __future__ import annotations
 
+import array
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -77,6 +78,7 @@ class RecordBuilder:
         reports: step, peer and number of each `TaskResults` in a closed record, by the record's number.
         intents: effects that wait until their closed record is durable, by the record's number.
         timeline, events: give what the leader's timeline and event log noted since the last call.
+        names: of the leader's workers.
     """
 
     def __init__(self, log: LogId, codec: Codec) -> None:
@@ -88,6 +90,7 @@ class RecordBuilder:
         self.intents: dict[int, RecordIntent] = {}
         self.timeline: Callable[[], bytes] = bytes
         self.events: Callable[[], list[bytes]] = list
+        self.names: Mapping[PeerId, str] = {}
         self._codec = codec
         self._open: list[_Chunk | LogRecord] = []
         self._chunks: dict[Path, int] = {}
@@ -202,7 +205,8 @@ class RecordBuilder:
             except (CodecError, OSError):
                 return  # without a record they are computed again after a takeover
         sizes = [memoryview(each).nbytes for each in buffers]
-        chunk.parts.append(Part(span(numbers), Content(header, sizes, list(blobs)), effect.given_up))
+        content, device = Content(header, sizes, list(blobs)), self.names.get(effect.peer, "")
+        chunk.parts.append(Part(span(numbers), content, effect.given_up, device, _read_single_time(report)))
         chunk.buffers += buffers
         chunk.files += effect.files
         chunk.bytes += len(header) + sum(sizes)
@@ -224,6 +228,15 @@ def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, l
     return Content(copy_if_small(memoryview(report.done.header)[1:]), sizes, list(report.done.blobs)), list(
         report.buffers
     )
+
+
+def _read_single_time(report: WorkerReport | None) -> float | None:
+    """Return the duration of a report's only item. Items that share a report are short."""
+    seconds = array.array("f")
+    if report is None or len(report.done.seconds) != seconds.itemsize:
+        return None
+    seconds.frombytes(report.done.seconds)
+    return seconds[0]
 
 
 def record_size(record: LogRecord) -> int:

@@ -46,11 +46,15 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         given_up: why the items have no results; empty if they have.
+        device: the name of the one that ran them, if known.
+        seconds: how long that took, for a single item.
     """
 
     items: Span
     content: Content
     given_up: str = ""
+    device: str = ""
+    seconds: float | None = None
 
 
 class StartRecord(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -249,6 +253,11 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     def has_folder(self) -> bool:
         """Whether its folder was sent ahead."""
         return self.delivery is not None and self.delivery.manifest is not None
+
+    @property
+    def is_amended(self) -> bool:
+        """Whether it got its `delivery` while the job ran. It then replaces the first specification everywhere."""
+        return self.delivery is not None and self.delivery.is_late
 
     @property
     def ticket(self) -> JobTicket:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from meshwit.codec import Buffer, Codec, CodecError
@@ -37,7 +37,15 @@ from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
 from meshwit.peer.replication.record_builder import RecordBuilder
-from meshwit.peer.replication.records import ChangesRecord, DecisionRecord, EndRecord, JobSpec, PauseRecord, StartRecord
+from meshwit.peer.replication.records import (
+    ChangesRecord,
+    DecisionRecord,
+    EndRecord,
+    JobSpec,
+    PauseRecord,
+    StartRecord,
+    encode_spec,
+)
 from meshwit.peer.replication.settings import SILENCE_S
 from meshwit.peer.replication.standby_service import StandbyService
 from meshwit.peer.replication.store.blob_pins import PinnableBlobs
@@ -199,6 +207,15 @@ class ReplicationService:
         self._perform(self.core.lead(spec.id, spec.standbys, self._loop.time()))
         return term
 
+    async def amend(self, spec: JobSpec) -> None:
+        """Replace the specification of a job that is led here, and send it to the standbys. Raises StoreError."""
+        log, tracked = self._recorder.logs[spec.id], self.core.jobs[spec.id]
+        log.spec = spec
+        self.stored_jobs.add(spec)
+        await self._disk.run(self._disk.store.put, spec, log.arguments, log.roots)
+        for peer in tracked.replicas.standbys:
+            self._say(peer, StandbyRequest(spec.id, tracked.term, encode_spec(spec)), log.arguments)
+
     def record(self, job: str, effect: RecordEffect, report: WorkerReport | None = None) -> None:
         """Record what became known of a job, with the worker's report that brought it."""
         self._recorder.record(job, effect, report)
@@ -219,10 +236,12 @@ class ReplicationService:
         """See `LogRecorder.overflow`."""
         return self._recorder.overflow(job)
 
-    def record_progress_from(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
-        """Record the timeline and events of a job's leader."""
+    def record_progress_from(
+        self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]], names: Mapping[PeerId, str]
+    ) -> None:
+        """Record the timeline and events of a job's leader, and the names of its workers."""
         if (log := self._recorder.logs.get(job)) is not None:
-            log.writer.timeline, log.writer.events = timeline, events
+            log.writer.timeline, log.writer.events, log.writer.names = timeline, events, names
 
     def confirm_empty_report(self, job: str, step: int, peer: PeerId, number: int) -> None:
         """Confirm a report that brought nothing to record: its worker need not keep it."""

@@ -48,15 +48,17 @@ class Replicas:
         stored: records on the local disk.
         durable: records reported as durable.
         unwritable: disk writes fail, so only the standbys' copies count.
+        unpreferred: the peers that were ever appointed without being preferred.
     """
 
-    __slots__ = ("durable", "refused", "standbys", "stored", "unwritable")
+    __slots__ = ("durable", "refused", "standbys", "stored", "unpreferred", "unwritable")
 
     def __init__(self) -> None:
         self.standbys: dict[PeerId, Standby] = {}
         self.refused: dict[PeerId, str] = {}
         self.stored = self.durable = 0
         self.unwritable = False
+        self.unpreferred = NOBODY
 
 
 class Lease:

@@ -27,7 +27,7 @@ from meshwit.programs.run_preparation import CallerFolder, CommandOptions, Prepa
 from meshwit.programs.settlement import SettledRun, Settlement, list_run_warnings
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
 from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
-from meshwit.workspace.ahead.folder_setup import FolderSetup
+from meshwit.workspace.ahead.folder_setup import RUN_ENDED, FolderSetup
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 from meshwit.workspace.entries import Entries, EntryKind, StoredContent
@@ -69,6 +69,10 @@ class RecordedRuns(StepRuns):
     @cached_property
     def _settlement(self) -> Settlement:
         return Settlement(self._folder, self._context.job, self._setup.title)
+
+    def take_over(self, earlier: StepRuns) -> None:
+        """Continue a step that began before its folder was sent ahead, with its open attempts and its history."""
+        vars(self).update(vars(earlier))
 
     def limit(self, slots: int) -> int | None:
         """See `StepPace`."""
@@ -176,6 +180,9 @@ class RecordedRuns(StepRuns):
             self._courses[number] = self._settlement.policy.start._replace(replaceable=left)
             return RunVerdict(RunEnd.REPEAT, f"failed: {outcome.reply.failure}")
         self._courses.pop(number, None)
+        if reply.observations is not None and (trace := unpack(prepared.packed, RunRequest).trace):
+            with open(trace, "ab", 0) as file:
+                file.write(RUN_ENDED)
         self._report(number, prepared, outcome)
         return self._conclude(number, outcome.reply)
 

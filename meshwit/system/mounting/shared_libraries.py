@@ -40,11 +40,20 @@ def list_loaded_parts(
         except (OSError, ValueError, OverflowError, struct.error, StopIteration):
             continue
         yield path, image.ranges
-        own = re.sub(rb"\$\{?ORIGIN\}?", lambda _, path=path: os.path.dirname(path), image.search_path)  # type: ignore[misc]
-        folders = [*filter(None, b":".join((own, library_path)).split(b":")), *_list_system_folders()]
+        folders = _list_folders(path, image, library_path)
         for name in image.needed[:_LIBRARIES_MAX]:
             if found := next(filter(os.path.isfile, (os.path.join(folder, name) for folder in folders)), None):
                 waiting.append(os.path.realpath(found))
+
+
+def list_search_folders(path: bytes, library_path: bytes) -> list[bytes]:
+    """Return where the loader looks for the libraries of a file from `list_loaded_parts`."""
+    return _list_folders(path, _parse(path), library_path)
+
+
+def _list_folders(path: bytes, image: _Image, library_path: bytes) -> list[bytes]:
+    own = re.sub(rb"\$\{?ORIGIN\}?", lambda _: os.path.dirname(path), image.search_path)
+    return [*filter(None, b":".join((own, library_path)).split(b":")), *_list_system_folders()]
 
 
 def _parse(path: bytes) -> _Image:

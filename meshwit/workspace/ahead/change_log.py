@@ -184,8 +184,8 @@ class ChangeLog:
             return PathEntry(EntryKind.OMITTED, is_file=True)
         return msgspec.structs.replace(change, content=self.keep_content(change.content))
 
-    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False, withheld: Container[bytes] = ()) -> None:
-        """Add a set with the present state of paths that were changed in the folder itself.
+    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False, withheld: Container[bytes] = ()) -> bytes:
+        """Add a set with the present state of paths that were changed in the folder itself, and return its stamp.
 
         Args:
             withheld: files whose content must not leave the destination.
@@ -200,9 +200,19 @@ class ChangeLog:
             elif changes[path].kind is EntryKind.ABSENT:
                 gone = (parent for parent in parents(path) if not os.path.lexists(self.folder / os.fsdecode(parent)))
                 changes |= dict.fromkeys(gone, ABSENT_ENTRY)
+        change_set = ChangeSet(changes=changes, is_incomplete=is_incomplete)
         if changes or is_incomplete:
             with self.locked():
-                self.append(LoggedSet(ChangeSet(changes=changes, is_incomplete=is_incomplete)), changes)
+                self.append(LoggedSet(change_set), changes)
+        return change_set.stamp
+
+    def recapture(self, skipped: bytes) -> None:
+        """Capture again what the sets so far have changed in the folder, except the set with this stamp.
+
+        A manifest that was taken meanwhile may or may not include their effects, so an append could count twice.
+        """
+        sets = (logged.change_set for logged in LogReader(self.file).read() if logged.change_set.stamp != skipped)
+        self.capture(path for change_set in sets for path in change_set.changes if not path.startswith(b"/"))
 
     def _read(self, path: bytes) -> PathEntry:
         file = self.folder / os.fsdecode(path)

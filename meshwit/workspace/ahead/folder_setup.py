@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+RUN_ENDED: Final = b"e/\0"
+"""The entry of a trace that follows each of its runs."""
 
 
 class FolderSetup(NamedTuple):

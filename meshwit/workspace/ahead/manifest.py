@@ -18,8 +18,10 @@ from typing import Final
 
 import msgspec
 
-from meshwit.blob import BlobSource
+from meshwit.blob import BlobSource, size_text
 from meshwit.files.overwrite_protection import FileStore, Replaced
+from meshwit.model.delivery import DeliveryTerms
+from meshwit.model.display_text import count_text
 from meshwit.system import SYSTEM
 from meshwit.workspace.entries import (
     ContentPacker,
@@ -31,7 +33,7 @@ from meshwit.workspace.entries import (
     stored_content,
 )
 from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
-from meshwit.workspace.paths import CACHE_FOLDER, parents
+from meshwit.workspace.paths import CACHE_FOLDER, display_path, parents
 
 NAMED_BYTES_MAX: Final = 20 * 10**9
 OTHER_BYTES_MAX: Final = 200 * 10**6
@@ -98,6 +100,19 @@ def load_manifest(content: StoredContent, store: BlobSource) -> FolderManifest:
 def list_blobs(entries: Entries) -> list[StoredContent]:
     """The blobs with the contents of entries."""
     return list({entry.content: None for entry in entries.values() if isinstance(entry.content, StoredContent)})
+
+
+def add_manifest(terms: DeliveryTerms, manifest: FolderManifest, store: BlobSource, unsent: str) -> DeliveryTerms:
+    """Store a manifest, and return the terms that send it. `unsent` comes from its survey. Raises OSError."""
+    content = store_manifest(manifest, store)
+    return msgspec.structs.replace(
+        terms,
+        folder=manifest.folder,
+        inputs=[*terms.inputs, *((blob.hash, blob.size) for blob in list_blobs(manifest.entries))],
+        is_private=True,
+        manifest=(content.hash, content.size),
+        obstacle=terms.obstacle or unsent,
+    )
 
 
 def describe_omitted(status: os.stat_result) -> PathEntry:
@@ -178,6 +193,15 @@ class ManifestSurvey:
                 entries[path] = self._reuse(path, status) or read_entry(file, status, packer)
             on_progress(done := done + status.st_size, total)
         return msgspec.structs.replace(self._earlier, entries=dict(sorted(entries.items())))
+
+    def describe_unsent(self) -> str:
+        """Say which of the files that the job names `take` has left out; empty if it has left out none."""
+        if left := self.left_out:
+            files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}"
+            return f"only {size_text(self._room)} can be sent ahead, without {files}, such as {display_path(min(left))}"
+        ignored = (path for path in self._named if self._is_ignored(os.fsdecode(path)) and self._file(path).is_file())
+        first = min(ignored, default=None)
+        return "" if first is None else f".meshwitignore keeps {display_path(first)} from being sent"
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)

@@ -7,19 +7,19 @@ import glob
 import os
 import stat
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from meshwit.system.mounting.shared_libraries import list_loaded_parts
-
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.blob import BlobSource
 from meshwit.system.mounting.device_paths import KERNEL_FOLDERS
+from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.ahead.manifest import FolderManifest, describe_omitted, make_packer, read_entry
+from meshwit.workspace.ahead.program_files import list_program_files
 from meshwit.workspace.ahead.stand_in import StandIn
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind
 from meshwit.workspace.file_view.exports import ENTRIES_MAX, ExportedFiles
@@ -50,10 +50,15 @@ class SoftwareSurvey:
         self._handled: set[bytes] = set()
         self._offset = 0
 
-    def take(self, trace: Path, variables: Mapping[str, str]) -> tuple[Entries, list[bytes]]:
-        """The entries for the paths that are new in a trace, and the read-only ones among them. Raises OSError."""
-        named = [] if self._offset else [*self._list_named(), *self._list_programs(variables)]
-        data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0]
+    def take(
+        self, trace: Path | None, variables: Mapping[str, str], programs: Sequence[bytes] = ()
+    ) -> tuple[Entries, list[bytes]]:
+        """The entries for the paths that are new in a trace, and the read-only ones among them. Raises OSError.
+
+        The first call adds what the job names, including the files of these `programs`.
+        """
+        named = [] if self._handled else [*self._list_named(), *self._list_programs(variables, programs)]
+        data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0] if trace else b""
         self._offset += len(data)
         used = [(entry[1:], entry[:1] == READ) for entry in data.split(b"\0") if entry]
         entries: Entries = {}
@@ -81,16 +86,14 @@ class SoftwareSurvey:
                     yield from map(os.path.realpath, parents(match))
                     yield real
 
-    def _list_programs(self, variables: Mapping[str, str]) -> Iterator[bytes]:
+    def _list_programs(self, variables: Mapping[str, str], programs: Sequence[bytes]) -> Iterator[bytes]:
         """The named programs, the places where a shell looks for them, and their libraries."""
         folders = [folder for folder in os.fsencode(variables.get("PATH", "")).split(b":") if os.path.isabs(folder)]
-        library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
-        yield from map(os.path.realpath, (*_READ_BY_MOST, *_ABOVE_MOUNTS, *folders))
+        yield from map(os.path.realpath, (*_READ_BY_MOST, *_ABOVE_MOUNTS, *folders, self._manifest.folder))
+        files = list(programs)
         for name in map(os.fsencode, self._manifest.programs):
-            found = next(filter(os.path.isfile, (join_path(folder, name) for folder in folders)), None)
-            if found is not None:
-                yield (program := os.path.realpath(found))
-                yield from (library for library, _ in list_loaded_parts(program, library_path, known))
+            files += [file for folder in folders if os.path.isfile(file := join_path(folder, name))][:1]
+        yield from list_program_files(files, variables)
 
     def _add(self, path: bytes, entries: Entries, packer: ContentPacker, *, is_read: bool) -> bool:
         known = self._manifest.entries.get(short := self._shorten(path))
@@ -123,6 +126,12 @@ class SoftwareSurvey:
                 entry = read_entry(Path(os.fsdecode(path)), status, packer) if is_whole else describe_omitted(status)
                 children[self._shorten(path)] = entry
         return children
+
+
+def list_traced_reads(trace: Path, size: int) -> set[bytes] | None:
+    """Return what was read until the last end of a run in the first bytes of a trace; None if no run has ended."""
+    data, end, _ = trace.read_bytes()[:size].rpartition(b"\0" + RUN_ENDED)
+    return {entry[1:] for entry in data.split(b"\0") if entry[:1] == READ} if end else None
 
 
 class StandInFiles(ExportedFiles):

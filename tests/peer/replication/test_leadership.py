@@ -46,6 +46,19 @@ def test_standbys_replicate_all_records():
     assert world["a"].durable == {"job": 5}
 
 
+def test_other_standbys_are_appointed_only_without_a_preferred_one():
+    core = Leadership(PeerId("a"))
+    core.prefer_standbys(lambda _, peer: peer == "c")
+    for peer in "bc":
+        core.linked(PeerId(peer), 0.0)
+    core.rank(map(PeerId, "bc"))
+    core.lead("job", 2, 0.0)
+    job = core.jobs["job"]
+    assert job.standbys == ("c",) and not job.replicas.unpreferred
+    core.unlinked(PeerId("c"), 1.0)
+    assert job.standbys == ("b",) and job.replicas.unpreferred == {"b"}
+
+
 def test_nothing_is_durable_before_all_standbys_have_it():
     world = World("a", "b", "c")
     world.lead("a")

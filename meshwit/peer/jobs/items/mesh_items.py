@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from typing import Final, TypeVar
 
 from starlette.routing import BaseRoute
@@ -28,6 +29,9 @@ from meshwit.peer.protocol.items import (
 
 T = TypeVar("T")
 SURVEY_S: Final = 3.0
+TAKEOVER_S: Final = 10.0
+"""A request that only reads waits this long for a job's next leader."""
+_RETRY_S: Final = 0.25
 
 
 class MeshItems:
@@ -56,11 +60,11 @@ class MeshItems:
 
     async def list_items(self, job: str, query: ItemQuery) -> ItemPage:
         """The items of a job, with input, device, time and exit code."""
-        return await self._ask("items", job, query, ItemPage)
+        return await self._read("items", job, query, ItemPage)
 
     async def read_output(self, job: str, query: OutputQuery) -> ItemOutput:
         """The output of an item, also while it runs."""
-        return await self._ask("item-output", job, query, ItemOutput)
+        return await self._read("item-output", job, query, ItemOutput)
 
     async def steer(self, job: str, change: ItemChange) -> str:
         """Requeue or skip an item; returns a message. Requeuing an item of an ended job resumes the job."""
@@ -82,6 +86,24 @@ class MeshItems:
             raise PeerError("the job has several steps, so a finished item cannot be chosen by its step", hint)
         await self._jobs.resume(job, None, [item.index])
         return f"{name} starts again"
+
+    async def _read(self, name: str, job: str, request: object, form: type[T]) -> T:
+        """As `_ask`, but wait for a takeover. A request that changes something must not be repeated like this."""
+        deadline = time.monotonic() + TAKEOVER_S
+        while True:
+            source = None
+            try:
+                source = await self._find_source(job)
+                return await self._calls.call(source, name, (job, request), form)
+            except PeerError:
+                has_answered = source is not None and self._calls.can_call(source)
+                if has_answered or time.monotonic() > deadline or not self._will_continue(job):
+                    raise
+            await asyncio.sleep(_RETRY_S)
+
+    def _will_continue(self, job: str) -> bool:
+        replicated = self._engine.replicated
+        return replicated is not None and replicated.replication.core.jobs.will_continue(job)
 
     async def _ask(self, name: str, job: str, request: object, form: type[T]) -> T:
         return await self._calls.call(await self._find_source(job), name, (job, request), form)

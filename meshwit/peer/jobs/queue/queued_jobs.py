@@ -20,6 +20,7 @@ from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import JobRun, JobView, PeerError, Submission
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.control.views import SCHEDULED, UNFINISHED, DeviceWork, JobEdit, QueueView
+from meshwit.peer.delivery.job_protection import JobProtection
 from meshwit.peer.delivery.job_secrets import PrivateJobParts
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import JobRequests
@@ -59,6 +60,7 @@ class QueuedJobs(JobRequests):
         self.monitor = monitor
         self.scheduled = scheduled
         self.deliveries = scheduled.deliveries
+        self._protection = JobProtection(engine, self.deliveries)
         self._bulletin = bulletin
         self._policy = policy
         self._guest_turn = asyncio.Lock()
@@ -101,14 +103,21 @@ class QueuedJobs(JobRequests):
     def _start(
         self, asked: Submission, compiled: ir.CompiledScript, on_event: Callable[[JobEvent], None]
     ) -> RunningJob:
-        if asked.delivery is None or self.engine.replicated is None:
+        is_attached = asked.late_delivery is not None and not asked.queue.is_unattended
+        if not (asked.delivery or is_attached) or self.engine.replicated is None:
             return super()._start(asked, compiled, on_event)
         spec, buffers = self._specify(asked, compiled)
-        self.deliveries.register(spec.id, asked.delivery, asked.queue, PrivateJobParts(asked.surroundings))
+        if asked.delivery is None:
+            self._protection.expect(spec, compiled)
+        else:
+            self.deliveries.register(spec.id, asked.delivery, asked.queue, PrivateJobParts(asked.surroundings))
         if asked.surroundings is not None:
             self.set_environment(spec.id, asked.surroundings)
         self.engine.services.router.heartbeats.start()
-        return self.engine.replicated.begin(spec, compiled, asked.arguments, buffers, on_event, roots=asked.roots)
+        running = self.engine.replicated.begin(spec, compiled, asked.arguments, buffers, on_event, roots=asked.roots)
+        if asked.delivery is None:
+            self._protection.watch(running, spec, compiled, asked)
+        return running
 
     async def _schedule(
         self,
@@ -120,6 +129,9 @@ class QueuedJobs(JobRequests):
         options = asked.queue
         if options.after:
             options = msgspec.structs.replace(options, after=await self._resolve_after(options.after, asked.guest))
+        if asked.delivery is not None and asked.surroundings is not None:
+            terms = await self.deliveries.folders.add_software(asked.delivery, asked.surroundings.variables)
+            asked = msgspec.structs.replace(asked, delivery=terms)
         spec, buffers = self._specify(msgspec.structs.replace(asked, queue=options), compiled)
         plan, notice = await self.scheduled.add(
             spec, buffers, asked.roots, options, asked.surroundings, uses_files=has_files(compiled, asked.job)
@@ -163,7 +175,7 @@ class QueuedJobs(JobRequests):
                 owned.append(self._with_owner(view, ticket, tasks[view.id]))
                 limits[owned[-1].owner_id] = self._policy.owner_of(ticket).slots_max
         return [
-            view
+            msgspec.structs.replace(view, **self.deliveries.describe_command(view.id)) if wanted and view.kind else view
             for view in self._with_awaited(with_waiting(owned, limits, tasks.total(), time.time()))
             if view.id.startswith(wanted)
             or view.id in matching

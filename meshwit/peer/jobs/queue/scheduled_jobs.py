@@ -149,6 +149,9 @@ class ScheduledJobs:
         """Which other devices have the inputs of a job that was submitted here."""
         if not self.is_waiting(job):
             view = await self.deliveries.sending.describe_job(job)
+            if spec := self._replicated.replication.stored_jobs.specs.get(job):
+                obstacle = await self.deliveries.find_obstacle(spec, self.deliveries.sending.list_ready(job))
+                view = msgspec.structs.replace(view, obstacle=obstacle.reason, awaits_run=obstacle.is_temporary)
             return msgspec.structs.replace(
                 view,
                 awaits_software=self.deliveries.folders.awaits_software(job),
@@ -156,13 +159,16 @@ class ScheduledJobs:
             )
         spec = (await self._payload(job)).spec  # first, since keepers may change meanwhile
         others = {device: state for device, state in self.timetable.keepers(job).items() if device != self._engine.me}
-        return await self.deliveries.sending.describe(
+        ready = [device for device, state in others.items() if state.is_ready]
+        view = await self.deliveries.sending.describe(
             job,
             spec,
-            ready=[device for device, state in others.items() if state.is_ready],
+            ready=ready,
             receiving=self.timetable.list_next_keepers(job, self._online()),
             refused={device: state.error for device, state in others.items() if state.error},
         )
+        obstacle = await self.deliveries.find_obstacle(spec, ready, is_plan=True)
+        return msgspec.structs.replace(view, obstacle=obstacle.reason, awaits_run=obstacle.is_temporary)
 
     def is_waiting(self, job: str) -> bool:
         """True for the id of a plan with a run left."""

@@ -175,7 +175,8 @@ class ItemLog:
         for index in itertools.chain(itertools.islice(items.reasons, ROWS_MAX), range(min(step.total, ROWS_MAX))):
             key = items.key(index)
             if missing and step.settled(index) and key not in self._done and key not in self._failed:
-                self._add(items.view_ended(index, "", None, items.reasons.get(index, "")))
+                device, seconds = step.earlier.get(index, ("", None))
+                self._add(items.view_ended(index, device, _valid_seconds(seconds), items.reasons.get(index, "")))
                 self._take_tails(items, index)
                 missing -= 1
         self._unlisted += missing

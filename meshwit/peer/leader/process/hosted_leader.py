@@ -141,6 +141,10 @@ class HostedLeader:
         """See `LeaderService.apply`."""
         return self._reply(function(self._leader, self._codec, time.monotonic(), *arguments))
 
+    def evaluate(self, function: Callable[..., object], *arguments: Any) -> object:
+        """See `LeaderService.evaluate`."""
+        return function(self._leader, *arguments)
+
     def call(self, method: str, *arguments: Any) -> LeaderReply:
         """Call a method of the leader whose last parameter is the time."""
         return self._reply(getattr(self._leader, method)(*arguments, time.monotonic()) or [])

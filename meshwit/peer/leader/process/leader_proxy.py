@@ -216,6 +216,11 @@ class LeaderProxy:
                 return list(await self._process.call(call_leader, self._key, "explain", item))
         return self.counted.explain(item)
 
+    async def evaluate(self, function: Callable[..., T], *arguments: Any) -> T:
+        """See `LeaderService.evaluate`. Raises ScriptProcessError."""
+        result: T = await self._process.call(call_leader, self._key, "evaluate", function, *arguments)
+        return result
+
     async def inspect_items(self, method: Callable[..., T], *arguments: Any) -> T:
         """See `HostedLeader.inspect_items`. Raises ScriptProcessError."""
         found: T = await self._process.call(call_leader, self._key, "inspect_items", method, *arguments)

@@ -23,7 +23,13 @@ PRESERVED_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
 LOG_BYTES_MAX: Final = 512 * 1024
 """The same for the logs of programs, which must not displace failures: about 1,500 frames of a render."""
-PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade, events.JobWaiting)
+PASSING: Final = (
+    events.Progressed,
+    events.StatementReached,
+    events.FilesMade,
+    events.JobWaiting,
+    events.ProtectionChanged,
+)
 """Events that are irrelevant once the job has finished."""
 
 

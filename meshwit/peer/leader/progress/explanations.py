@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from meshwit.lang.control import Failure
+from meshwit.model.display_text import name_activity
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.job_leader import JobLeader
@@ -35,13 +36,13 @@ def explain(leader: JobLeader | StreamLeader, item: int | None, now: float | Non
     lines: list[str] = []
     names = leader.names
     for place, step in leader.explanations.items():
-        lines.append(f"step {place}, {step.activity}: {step.done} of {step.total} items done")
+        lines.append(f"step {place}, {name_activity(step.activity)}: {step.done} of {step.total} items done")
         if item is not None:
             reasons = step.scheduler.explain(item) if item < step.total else [f"it has no item {item}"]
             lines += [f"  {_replace_ids(line, names)}" for line in reasons]
             continue
-        for peer, count in sorted(step.done_by.items(), key=lambda each: -each[1]):
-            lines.append(f"  {names.get(peer, peer)}: {count} item{'s' if count != 1 else ''}")
+        for name, count in step.count_by_device(lambda peer: names.get(peer, peer)).most_common():
+            lines.append(f"  {name}: {count} item{'s' if count != 1 else ''}")
         lines += [f"  {names.get(peer, peer)}: none, others were expected to finish each sooner" for peer in step.idle]
         lines += [f"  without {name}: {reason}" for name, reason in step.left_out.items()]
     if isinstance(leader, JobLeader):

@@ -11,11 +11,13 @@ import msgspec
 
 from meshwit import events
 from meshwit.lang import compiled_script as ir
+from meshwit.lang.runtime.commands import StepCommand
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_files import are_plain, file_of
 from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.step_progress import StepProgress
+from meshwit.peer.leader.script.journal import Journal
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.peer_contributions import JobAccount
 
@@ -78,9 +80,16 @@ class ProgressReporter:
 
     # --- steps -------------------------------------------------------------------------------------------------
 
-    def count_earlier_step(self) -> None:
+    def count_earlier_step(self, command: StepCommand, journal: Journal, *, has_failed: bool) -> None:
         """Count a Grid step that was over before this leader."""
         next(self._places)
+        total, tasks = command.grouping.count if command.grouping else len(command.items), max(1, len(command.items))
+        devices = Counter(name for name, _ in journal.devices.pop(command.path, {}).values())
+        done_by = {name: round(count * total / tasks) for name, count in devices.items()}
+        self.total += total
+        self.done += sum(done_by.values()) if has_failed else total
+        self.failed += 0 if command.grouping or has_failed else len(journal.given_up(command.path))
+        self.done_by.update(done_by)
 
     def began(self, step: StepRun, span: Span, planned: dict[str, float], now: float) -> None:
         """Report that a Grid step begins, with the `planned` share of each peer, and which peers are left out of it."""
@@ -142,7 +151,7 @@ class ProgressReporter:
 
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
-        done_by = {self._name_of(peer): step.shown(count) for peer, count in step.done_by.items()}
+        done_by = {name: step.shown(count) for name, count in step.count_by_device(self._name_of).items()}
         if step.single:
             self._calls_by.update(done_by)
         elif self._progress.pop(step.number, None) is not None:
@@ -185,7 +194,7 @@ class ProgressReporter:
         """Report how far a Grid step is."""
         progress = self._progress.get(step.number)
         if progress is not None:
-            done_by = {self._name_of(peer): step.shown(count) for peer, count in step.done_by.items()}
+            done_by = {name: step.shown(count) for name, count in step.count_by_device(self._name_of).items()}
             event = progress.event(step, done_by, self._elapsed(now), now)
             if step.settings.grouping:
                 event = msgspec.structs.replace(

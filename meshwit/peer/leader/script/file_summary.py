@@ -40,6 +40,8 @@ class FileSummary:
         self._room = _INPUT_BYTES_MAX
         self._writes: dict[str, int] = {}
         """For each changed file, its first write plus those that replaced content which was never read."""
+        self._has_unknown_changes = False
+        self._removed: set[str] = set()
         self._unread: set[str] = set()
         self._listed: dict[str, re.Pattern[str]] = {}
         self._listed_outputs: dict[Span, str] = {}
@@ -66,6 +68,8 @@ class FileSummary:
                 self._read(file, at)
             elif access in CHANGES:
                 self._record_change(access, file)
+            elif access is FileAccess.UNKNOWN:
+                self._has_unknown_changes = True
             elif access is FileAccess.LIST and len(self._listed) < _PATTERNS_MAX:
                 parts = re.split(r"(\*\*/?|[*?])", posixpath.normpath(file))
                 self._listed[file] = re.compile("".join(_WILDCARDS.get(each, re.escape(each)) for each in parts))
@@ -74,6 +78,10 @@ class FileSummary:
         if call is not None:
             self._series.add(call, [use for use in uses if use[0] is not FileAccess.LIST])
         return True
+
+    def list_changed(self) -> tuple[list[str], bool]:
+        """Return the paths that the job has changed so far, and whether there may be others."""
+        return list(self._writes), self._has_unknown_changes or len(self._writes) >= _PATHS_MAX
 
     def _read(self, file: str, at: float) -> None:
         if file in self._writes:
@@ -90,6 +98,7 @@ class FileSummary:
             is_write = access is FileAccess.WRITE
             self._writes[file] = self._writes.get(file, 1) + (is_write and file in self._unread)
             (self._unread.add if is_write else self._unread.discard)(file)
+            (self._removed.add if access is FileAccess.REMOVE else self._removed.discard)(file)
 
     def _check_listed(self, call: ir.Invoke, file: str) -> None:
         """Note an output with a fixed name that matches a pattern from which the job took inputs."""
@@ -104,6 +113,8 @@ class FileSummary:
             yield events.WarningFound("WIT906", message, "write it elsewhere", self._script.line_of(span), span, at=at)
         if self._inputs:
             yield events.FilesRead(at=at, files=self._inputs)
+        if written := sorted(file for file in self._writes.keys() - self._removed if not posixpath.isabs(file)):
+            yield events.FilesWritten(written[:_NAMED_MAX], len(written), at=at)
         if rewritten := [(file, count) for file, count in self._writes.items() if count > 1]:
             yield events.FilesRewritten(at=at, files=dict(rewritten[:_NAMED_MAX]), count=len(rewritten))
         self._series.add_uncalled(nodes_of(self._script, self._job))

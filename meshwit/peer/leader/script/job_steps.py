@@ -135,7 +135,13 @@ class JobSteps:
         recorded, recovered = self._answers.take_results(command)
         step = grid_step(command, next(self._numbers), self._defaults, self._estimates, recorded | recovered)
         self._answers.record_recovered(step, list(recovered))
+        self._credit_devices(step, [*recorded, *recovered])
         return step
+
+    def _credit_devices(self, step: StepRun, items: Sequence[int]) -> None:
+        """Count results from before this leader for the devices that computed them."""
+        step.earlier = self._answers.journal.devices.get(step.path, {})
+        step.earlier_by.update(step.earlier[item][0] for item in items if item in step.earlier)
 
     def _skip(self, step: StepRun, now: float) -> None:
         """Fail the items that a person decided to skip."""
@@ -176,6 +182,7 @@ class JobSteps:
     def learned(self, step: StepRun, numbers: Sequence[int], values: Sequence[Any], now: float) -> None:
         """Take results of a Grid step that a worker kept or another leader recorded."""
         fresh, effects = step.learned(numbers, values, now)
+        self._credit_devices(step, fresh)
         self._answers.record_results(step, fresh, PeerId(""))
         self._dispatcher.apply_effects(step, effects, now)
         self._reporter.finished(step, fresh, now)

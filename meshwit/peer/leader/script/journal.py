@@ -29,6 +29,8 @@ class Journal:
     def __init__(self) -> None:
         self.files: dict[Path, list[bytes]] = {}
         """The batches of `files.access_log` entries that earlier leaders recorded, by command."""
+        self.devices: dict[Path, dict[int, tuple[str, float | None]]] = {}
+        """Where the items of each Grid step ran under earlier leaders, and for how long."""
         self._used: list[Path] = []
         self._spent: set[Path] = set()
         """Commands whose results were consumed and removed."""
@@ -104,6 +106,12 @@ class Journal:
         latest = self._latest.setdefault(path, (array("q"), []))
         latest[0].extend(added)
         latest[1].extend(values)
+
+    def note_device(self, path: Path, numbers: Iterable[int], device: str, seconds: float | None) -> None:
+        """Add to `devices`, unless the device is unknown. The first entry of an item stands, like its result."""
+        known, entry = self.devices.setdefault(path, {}), (device, seconds)
+        for number in numbers if device else ():
+            known.setdefault(number, entry)
 
     def give_up(self, path: Path, numbers: Iterable[int], reason: str) -> None:
         """Record why items of a Grid step have no results."""

@@ -7,8 +7,8 @@ sends it.
 
 from __future__ import annotations
 
-from collections import ChainMap
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections import ChainMap, Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from typing import Any, Final
 
 import msgspec
@@ -66,6 +66,7 @@ class StepRun:
         begun_on: peers that have reported the start of a batch.
         memory_of: bytes of memory of each peer, where known.
         done_by: number of accepted outcomes per peer.
+        earlier: the device and duration of items that ran under earlier leaders; `earlier_by` counts them by device.
         left_out: excluded peers by name, with the reason.
         refused: excluded peers that refused the step, by id.
         judge: the Python caller's device (see `steps.failure_attribution`); empty if none.
@@ -130,6 +131,8 @@ class StepRun:
         self.begun_on: set[PeerId] = set()
         self.memory_of: dict[PeerId, int] = {}
         self._unfit_now: dict[int, Set[PeerId]] = {}
+        self.earlier: dict[int, tuple[str, float | None]] = {}
+        self.earlier_by: Counter[str] = Counter()
         self.done_by: dict[PeerId, int] = {}
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
@@ -192,7 +195,7 @@ class StepRun:
     def release(self) -> None:
         """Drop the step's items, values and per-item records."""
         self.take_values()
-        self._took = []
+        self._took, self.earlier = [], {}
         self._retries.clear()
         self._attribution.clear()
 
@@ -200,6 +203,12 @@ class StepRun:
     def total(self) -> int:
         """Count of all items."""
         return self._total or len(self.items)
+
+    def count_by_device(self, name_of: Callable[[PeerId], str]) -> Counter[str]:
+        """Return the finished tasks by the name of their device, under all leaders."""
+        counts = self.earlier_by.copy()
+        counts.update({name_of(peer): count for peer, count in self.done_by.items()})
+        return counts
 
     def shown(self, count: float) -> int:
         """Convert a number of tasks to the script's items, of which a grouped task has many."""

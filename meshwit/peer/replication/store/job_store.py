@@ -126,13 +126,13 @@ class JobStore:
     # --- jobs --------------------------------------------------------------------------------------------------------
 
     def put(self, spec: JobSpec, buffers: Sequence[Buffer], roots: Sequence[str] = ()) -> None:
-        """Store a job. A job that is stored already stays as it is, but a damaged specification is replaced."""
+        """Store a job. A stored specification is replaced only if it is damaged, or by an amended one."""
 
         def work(db: job_database.Database) -> None:
             if job_rows.job_row(db, spec.id) is None:
                 job_rows.delete(db, spec.id)  # other rows, if only the job's own row was lost
                 job_rows.insert_job(db, spec.id, roots)
-            elif job_rows.read_job(db, spec.id)[0] is not None:
+            elif not spec.is_amended and job_rows.read_job(db, spec.id)[0] is not None:
                 return
             job_rows.truncate_log(db, spec.id, job_rows.SUBMITTED, 0)
             job_rows.add_size(
@@ -140,6 +140,8 @@ class JobStore:
             )
 
         self._write(work)
+        if spec.is_amended:  # after a power cut, its submitter would otherwise ignore what other leaders have done
+            self._sync()
 
     def jobs(self) -> list[StoredJob]:
         """All jobs, the oldest first."""
@@ -224,8 +226,7 @@ class JobStore:
         if first == 0:
             # Later records come again from other devices. But a job without any is not loaded after a power cut,
             # and only its submitter knows its folders.
-            with contextlib.suppress(OSError):
-                sync_paths([self.path.with_name(f"{FILE}-wal")])
+            self._sync()
 
     def read(self, job: str, log: LogId, first: int, stop: int, bytes_max: int) -> list[LogRecord]:
         """Records of a log from `first` to before `stop`, up to `bytes_max` but at least one.
@@ -329,6 +330,10 @@ class JobStore:
         return True
 
     # --- the file ----------------------------------------------------------------------------------------------------
+
+    def _sync(self) -> None:
+        with contextlib.suppress(OSError):
+            sync_paths([self.path.with_name(f"{FILE}-wal")])
 
     def _write(self, work: Callable[[job_database.Database], None]) -> None:
         def whole(db: job_database.Database) -> None:

@@ -114,6 +114,7 @@ class Replay(msgspec.Struct, frozen=True):
                 unchecked = 0
                 _check_memory(self.job)
         for record in self.extras:
+            _note_devices(journal, record.body)
             match record.body:
                 case ResultsRecord(path=path):
                     results += [(path, *part) for part in _late_parts(journal, path, record, codec)]
@@ -236,6 +237,7 @@ def _check_memory(job: str) -> None:
 
 def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:
     body: Body = record.body
+    _note_devices(journal, body)
     if isinstance(body, AnswerRecord | ResultsRecord) and body.files:
         journal.files.setdefault(body.path, []).extend(body.files)
     match body:
@@ -253,6 +255,13 @@ def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:
             journal.intend(path, items.numbers, PeerId(peer))
         case DecisionRecord(path=path, items=items, again=again):
             journal.decide(path, items.numbers, again=again)
+
+
+def _note_devices(journal: Journal, body: Body) -> None:
+    if isinstance(body, ResultsRecord):
+        for part in body.parts:
+            if part.items.sane and not part.given_up:
+                journal.note_device(body.path, part.items.numbers, part.device, part.seconds)
 
 
 def _decode_answer(body: AnswerRecord, buffers: Sequence[Buffer], codec: Codec) -> Answer:

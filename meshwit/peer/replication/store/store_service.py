@@ -89,6 +89,8 @@ class StoreService:
 
     def add(self, spec: JobSpec) -> None:
         """Add a job, whose specification is on disk or on its way there."""
+        if (known := self.specs.get(spec.id)) and known.is_amended and not spec.is_amended:
+            return  # its sender was away when the job was amended
         self.specs[spec.id] = spec
         self.pins.add(spec.id, (name for name, _ in spec.arguments.blobs))
 

@@ -1,0 +1,100 @@
+"""Works out from a script and its arguments what it must take along, and whether it can leave its device at all."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from meshwit.blob import BlobSource
+from meshwit.lang import compiled_script as ir
+from meshwit.lang.check.job_analysis import names_used
+from meshwit.lang.runtime.job_tasks import list_calls_in_folder
+from meshwit.model.delivery import DeliveryTerms, JobKind, ScriptDetails
+from meshwit.peer.delivery.named_programs import find_programs
+from meshwit.plugins.registry import OWN
+from meshwit.programs.run_preparation import CallerFolder
+from meshwit.workspace.ahead.manifest import FolderManifest, store_manifest
+
+_PLAIN_TYPES: Final = frozenset({"Bool", "Int", "Long", "Double", "String"})
+_FILE_TYPES: Final = ("Blob", "Image", "Video")
+_READS_ELSEWHERE: Final = "Render."
+"""These activities follow the paths in a scene."""
+_STRING_CHARS_MAX: Final = 4096
+"""A longer string is data, and neither a path nor a command."""
+_COMMANDS_MAX: Final = 1000
+"""Further strings are not searched for programs: they come from a long list of inputs."""
+
+
+class ScriptInputs:
+    """Describes one job of a script.
+
+    Attributes:
+        details: as given, but without a folder for results if none of them can be a file.
+    """
+
+    def __init__(self, script: ir.CompiledScript, job: str, arguments: Sequence[Any], details: ScriptDetails) -> None:
+        self._script, self._job, self._arguments = script, job, arguments
+        self._used = [used for name in names_used(script, job) if (used := script.offer.activities.get(name))]
+        self.uses_folder = any(used.local for used in self._used)
+        self.runs_programs = any(used.runs_program for used in self._used)
+        results = [kind for *_, kind in script.jobs[job].results]
+        types = [form.returns or "" for used in self._used for form in used.forms] + results
+        has_values = any(kind.removesuffix("Collection") not in _PLAIN_TYPES for kind in results)
+        may_write = any(kind.startswith(_FILE_TYPES) for kind in types) and (has_values or "Return" in script.text)
+        self.details = details if may_write else replace(details, out=b"")
+
+    def find_obstacle(self, owners: Mapping[str, str], roots: int, standbys: int) -> str:
+        """Return why the folder cannot be sent ahead, if so. `owners` has the controller of each activity."""
+        for used in self._used:
+            if used.local and (used.name.startswith(_READS_ELSEWHERE) or not owners[used.name].startswith(OWN)):
+                return f"`{used.name}` needs this device"
+        if roots != 1:
+            return "it does not have exactly one folder"
+        return "" if standbys else "it has no standbys"
+
+    def make_terms(self, store: BlobSource) -> DeliveryTerms:
+        """Return the terms that deliver the job's values. Raises OSError."""
+        stored = store_manifest(self.details, store)
+        return DeliveryTerms(JobKind.SCRIPT, self.details.out, (stored.hash, stored.size))
+
+    def add_programs(self, terms: DeliveryTerms, folder: Path, variables: Mapping[str, str]) -> DeliveryTerms:
+        """Add the programs that any string may name to the terms, if the job runs some."""
+        if not self.runs_programs:
+            return terms
+        for call in list_calls_in_folder(self._script, self._job):
+            if call.activity.runs_program:
+                line = self._script.line_of(call.span)
+                terms = replace(terms, obstacle=f"the program in line {line} runs only where the job was submitted")
+        programs = find_programs(self._list_strings()[:_COMMANDS_MAX], folder, variables)
+        files = {os.fsdecode(program.file) for program in programs}
+        outside = (path for path in self._list_patterns() if path.startswith(("/", "../")) and path not in files)
+        return replace(terms, programs=programs, names_outside=any(os.path.isfile(folder / path) for path in outside))
+
+    def describe_folder(self, folder: Path, store: BlobSource, variables: Mapping[str, str]) -> FolderManifest:
+        """Return a manifest without entries."""
+        real = Path(os.path.realpath(folder))
+        return FolderManifest(
+            os.fsencode(real.as_posix()),
+            list(map(os.fsencode, dict.fromkeys(self._list_patterns()))),
+            traits=CallerFolder(real, store, variables).traits,
+            has_unknown_outputs=bool(self.details.out),
+            protects_edits=True,
+        )
+
+    def _list_strings(self) -> list[str]:
+        single = [value for value in self._arguments if not isinstance(value, list)]
+        listed = [item for value in self._arguments if isinstance(value, list) for item in value]
+        values = (*re.findall(r'"([^"\n]*)"', self._script.text), *single, *listed)
+        return [value for value in values if isinstance(value, str) and len(value) < _STRING_CHARS_MAX]
+
+    def _list_patterns(self) -> Iterator[str]:
+        """Any string of the script or its arguments may name inputs. A miss only makes an item wait."""
+        for string in self._list_strings():
+            for word in dict.fromkeys((string, *re.split(r"""[\s'=<>]+""", string))):
+                if (pattern := re.sub(r"\{[^{}]*,[^{}]*\}", "*", word)).strip("./ "):
+                    yield os.path.expanduser(pattern) if self.runs_programs and pattern.startswith("~/") else pattern

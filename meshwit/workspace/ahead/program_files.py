@@ -1,0 +1,71 @@
+"""Lists what Linux reads to start a program, so that it can be sent ahead before it has run.
+
+Folders are listed too. Their names prove to a view that a file is absent, wherever a shell or the loader looks for it.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from meshwit.system.mounting.shared_libraries import list_loaded_parts, list_search_folders
+
+_READ_AT_START: Final = (
+    "/bin/sh",
+    "/etc/ld.so.*",
+    "/etc/selinux/config",
+    "/etc/ssl/openssl.cnf",
+    "/lib*/ld-*",
+    "/usr/lib*/gconv/gconv-modules.cache",
+    "/usr/lib/*/gconv/gconv-modules.cache",
+    "/usr/lib/ssl/openssl.cnf",
+)
+_READ_FOR_LANGUAGE: Final = (
+    "/usr/lib/locale/locale-archive",
+    "/usr/lib/locale/{}[._]*/**",
+    "/usr/share/locale/locale.alias",
+    "/usr/share/locale*/{}/**",
+    "/usr/share/locale*/{}_*/**",
+    "/usr/share/locale*",
+)
+_LINKS_MAX: Final = 40
+"""The kernel follows no more links than this."""
+
+
+def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) -> Iterator[bytes]:
+    """Yield the real paths of programs, of their libraries and locales, and of the links that lead to them."""
+    library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
+    paths = list(map(os.fsencode, _list_settings(variables)))
+    for program in programs:
+        paths.append(program)
+        for part, _ in list_loaded_parts(os.path.realpath(program), library_path, known):
+            paths += [part, *list_search_folders(part, library_path)]
+    for path in filter(os.path.isabs, dict.fromkeys(paths)):
+        yield from _follow_links(path)
+        yield from map(os.path.realpath, glob.glob(glob.escape(path) + b"/glibc-hwcaps/**", recursive=True))
+
+
+def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
+    yield from (variables.get(name, "") for name in ("BASH_ENV", "HOME", "OLDPWD", "PWD", "TMPDIR"))
+    if zone := variables.get("TZ", "").removeprefix(":"):
+        yield os.path.join("/usr/share/zoneinfo", zone)
+    locales = ":".join(value for name, value in variables.items() if name.startswith(("LANG", "LC_")))
+    languages = set(re.findall(r"(?:^|:)([A-Za-z]+)", locales))
+    patterns = [pattern.format(language) for language in languages for pattern in _READ_FOR_LANGUAGE]
+    for pattern in (*_READ_AT_START, *patterns):
+        yield from glob.glob(pattern, recursive=True)
+
+
+def _follow_links(path: bytes) -> Iterator[bytes]:
+    """Yield each path that the kernel visits on its way to a file."""
+    reached, names, links = b"/", path.split(b"/"), 0
+    while names and links < _LINKS_MAX:
+        yield (step := os.path.normpath(os.path.join(reached, names.pop(0))))
+        if os.path.islink(step):
+            names = os.path.join(reached, os.readlink(step)).split(b"/") + names
+            reached, links = b"/", links + 1
+        else:
+            reached = step

@@ -1,0 +1,95 @@
+"""When a job is sent ahead, which programs it names, and when its submitter may be switched off."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+
+import pytest
+
+from meshwit.client.jobs.compiling import installed_registry
+from meshwit.events import Progressed
+from meshwit.lang.check.checker import compile_script
+from meshwit.model.delivery import DeliveryTerms, NamedProgram, ScriptDetails
+from meshwit.peer.delivery.named_programs import find_programs
+from meshwit.peer.delivery.readiness import SentSoftware, can_send_untraced, find_obstacle, is_long
+from meshwit.peer.delivery.script_inputs import ScriptInputs
+
+GRADE = NamedProgram(b"grade", b"/home/a/bin/grade", is_called=True, is_system=False, is_standalone=True)
+PERL = NamedProgram(b"perl", b"/usr/bin/perl", is_called=True, is_system=True, is_standalone=False)
+PYTHON = NamedProgram(b"python", b"/home/a/env/bin/python", is_called=True, is_system=False, is_standalone=False)
+NOTHING, NAMED = SentSoftware(), SentSoftware(has_named=True)
+
+
+@pytest.mark.parametrize(
+    ("elapsed_s", "low_s", "expected"), [(5, None, False), (5, 20, False), (5, 26, True), (31, None, True)]
+)
+def test_a_job_is_long_by_its_low_estimate_or_its_age(elapsed_s, low_s, expected):
+    progress = Progressed(1, 1, 0, 9, 1.0, remaining_s=100, remaining_low_s=low_s, at=5)
+    assert is_long(elapsed_s, progress) == expected
+
+
+@pytest.mark.parametrize(
+    ("program", "sent", "is_installed", "has_views", "may_leave"),
+    [
+        (GRADE, NAMED, False, True, True),
+        (GRADE, NOTHING, False, True, False),
+        (GRADE, NAMED, False, False, False),
+        (GRADE, NOTHING, True, False, True),
+        (PERL, NOTHING, True, True, True),
+        (PERL, NOTHING, False, True, False),
+        (PYTHON, NOTHING, True, True, False),
+        (PYTHON, NAMED, True, True, False),
+        (PYTHON, SentSoftware(True, set()), True, True, False),
+        (PYTHON, SentSoftware(True, {b"python"}), False, True, True),
+    ],
+)
+def test_programs_must_be_sent_whole_or_installed(program, sent, is_installed, has_views, may_leave):
+    missing = set() if is_installed else {program.word}
+    obstacle = find_obstacle(DeliveryTerms("each", programs=[program]), sent, missing, has_views=has_views)
+    assert not obstacle.reason if may_leave else program.word.decode() in obstacle.reason
+
+
+def test_half_an_interpreter_is_not_sent():
+    assert can_send_untraced([GRADE, PERL])
+    assert not can_send_untraced([PERL]) and not can_send_untraced([GRADE, PYTHON])
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("grade lua > report", {"grade": True}),
+        ("nice grade | ~/bin/grade", {"grade": True, "~/bin/grade": True}),
+        ("sh -c 'grade a'", {"grade": True}),
+        ("wrap", {"wrap": True, "grade": True}),
+        ("report a", {"report": True, "lua": False}),
+    ],
+)
+def test_programs_are_found_behind_wrappers_and_scripts(tmp_path, command, expected):
+    (tmp_path / "share/lua").mkdir(parents=True)
+    (folder := tmp_path / "bin").mkdir()
+    for name in ("grade", "lua", "wrap", "report"):
+        shutil.copy("/bin/true", folder / name)
+    (folder / "wrap").write_text('#!/bin/sh\n# not lua\ngrade "$1"\n')
+    (folder / "report").write_text("#!/usr/bin/env lua\ngrade()\n")
+    inputs = set(command.split()[1:2]) - {"grade"}
+    found = find_programs([command], tmp_path, {"PATH": f"{folder}:{os.defpath}", "HOME": str(tmp_path)}, inputs)
+    assert {each.word.decode(): each.is_standalone for each in found if not each.is_system} == expected
+
+
+@pytest.mark.parametrize(
+    ("statement", "stays"),
+    [
+        ('Grid.ForEach(x in ["a"]) => Program.Run("cat {}", x);', False),
+        ('Program.Run("date");', True),
+        ('Show("a");', True),
+        ('Grid.ForEach(x in ["a"]) => Show(x);', False),
+    ],
+)
+def test_a_program_outside_a_grid_step_needs_the_submitter(tmp_path, statement, stays):
+    text = f'Job:Main() {{ {statement} }} Job:Show(String:x) {{ Return(Program.Run("cat {{}}", x)); }}'
+    script = compile_script(text, installed_registry().offer, "main.wit").with_file_tasks(True, True)
+    terms = ScriptInputs(script, "Main", [], ScriptDetails()).add_programs(DeliveryTerms("script"), tmp_path, {})
+    assert bool(terms.obstacle) == stays
