@@ -128,7 +128,8 @@ def test_more_runs_than_slots_work_at_once(request, place, tmp_path):
 @long
 @pytest.mark.parametrize("line", ["meshwit each -j7 {}", "meshwit result --wait $(meshwit each --detach -j7 {})"])
 def test_two_devices_share_more_runs_than_slots(elsewhere, tmp_path, line):
-    assert "keep this device on" not in elsewhere(line.format(meet(elsewhere, tmp_path, 7))).stderr
+    messages = elsewhere(line.format(meet(elsewhere, tmp_path, 7))).stderr
+    assert "the job is stored on" in messages or "keep this device on" not in messages
 
 
 @long

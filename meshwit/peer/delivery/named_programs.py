@@ -36,7 +36,7 @@ def find_programs(
     """
     search = _ProgramSearch(folder, variables, inputs)
     for command in commands:
-        for code in CommandNeeds(command, folder, variables).texts:
+        for code in CommandNeeds(command, folder, variables).sources:
             search.scan(code)
     return [program for program in search.found.values() if program is not None]
 
