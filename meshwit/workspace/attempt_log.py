@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.files.eviction import DAY_S, RECENT_S, CacheEntry, scan_files
 from meshwit.model.display_text import count_text
 from meshwit.system import SYSTEM
@@ -118,6 +119,9 @@ class AttemptLog:
         if discard is not None:
             path = display_path(discard.paths[0]) if discard.paths else ""
             logged = replace(logged, repeated_because=discard.detail, reason=discard.reason.name, path=path)
+        if IS_DEBUGGING:
+            verdict = f"is discarded: {discard.reason.name} {discard.paths}" if discard else "counts"
+            log_debug("job %s, item %d on %s %s; %s", self._file.name, item, device, verdict, cache)
         if is_brief and not (cache.miss or cache.obstacle):
             return logged
         self.write(logged)

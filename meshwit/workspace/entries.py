@@ -135,6 +135,16 @@ def describe_status(status: os.stat_result | None) -> PathEntry:
     return PathEntry(EntryKind.OMITTED if kind is None else kind, None, mode, status.st_size, status.st_mtime_ns)
 
 
+def describe_changes(changes: Entries) -> str:
+    """List changes for the debug log, one on each line, with the sizes of their contents only."""
+    lines = []
+    for path, change in sorted(changes.items()):
+        size = "no content" if change.content is None else f"{content_size(change.content)} bytes"
+        origin = f", from {other!r}" if (other := change.source or change.same_as) else ""
+        lines.append(f"\n    {path!r}: {change.kind.name}, mode {change.mode:#o}, {size}{origin}")
+    return "".join(lines) or "none"
+
+
 class ContentPacker:
     """Collects the contents of one message: small ones inline, the others as blobs."""
 

@@ -10,6 +10,7 @@ import pytest
 from meshwit.cli.commands.doctor import doctor
 from meshwit.client.errors import CommandError
 from tests.fake_jobs import FakeJobs, ServedJobs
+from tests.file_view.user_hosts import desk_of
 
 
 @pytest.fixture
@@ -43,3 +44,19 @@ def test_report_is_previewed_and_never_overwrites(served, tmp_path, monkeypatch,
     with pytest.raises(CommandError, match="cannot write"):
         doctor(bundle=bundle, yes=True, home=tmp_path)
     assert bundle.read_text() == "mine"
+
+
+@pytest.mark.long
+def test_a_report_shows_what_a_run_did_without_its_contents_or_variables():
+    token = "0f3a9c7e51b2" * 8
+    with desk_of(1, variables={"MESHWIT_DEBUG": "1", "API_TOKEN": token}) as desk:
+        (shell := desk.shell("job"))("echo confidential > input")
+        shell("each true $API_TOKEN ::: 1; each --cache --title copy cp {} output ::: input")
+        shell("meshwit doctor --report --job copy", code=None)
+        with zipfile.ZipFile(next(shell.folder.glob("meshwit-report-*.zip"))) as packed:
+            parts = {name: packed.read(name).decode() for name in packed.namelist()}
+    for expected in ("name=b'output'", "PUT b'output'", "commits at", "job_cache: storing"):
+        assert expected in parts["debug.log"]
+    assert "output" in parts["job.txt"] and '"file_view": true' in parts["about.json"]
+    assert "true $API_TOKEN" in parts["jobs.json"]
+    assert not any(secret in part for part in parts.values() for secret in (token[:8], "confidential"))

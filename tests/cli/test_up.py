@@ -17,12 +17,12 @@ import psutil
 import pytest
 from cli_process import environment
 
-from meshwit.cli.hosting.log_file import LOG_BYTES_MAX, LogFile
 from meshwit.client.connection.control_client import find_all
 from meshwit.client.connection.waiting_peers import list_waiting
 from meshwit.client.device.background_peer import start_in_background
 from meshwit.client.device.up_options import as_arguments, format_host, read_host, read_properties
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.files.log_file import LOG_BYTES_MAX, LogFile
 from meshwit.peer.control.peer_options import UpOptions
 
 FAKE_UP = [sys.executable, str(Path(__file__).with_name("fake_up.py"))]

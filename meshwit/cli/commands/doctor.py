@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 import sys
+import time
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -14,6 +15,7 @@ import msgspec
 from meshwit.blob import size_text
 from meshwit.cli import bug_report
 from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.commands.explain import explain_job
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, report_errors, require_confirmation
 from meshwit.cli.output.terminal import colorize, count_text, sanitize
 from meshwit.client.connection.control_client import find_all
@@ -30,8 +32,12 @@ _COLORS: Final = {"ok": "green", "warn": "yellow", "fail": "red"}
 
 @app.command()
 def doctor(
+    report: Annotated[
+        bool, Option(help="Write a zip file for a bug report into this folder. Nothing is sent.")
+    ] = False,
+    job: Annotated[str, Option(metavar="JOB", help="Write the report, with this job's explanation and attempts.")] = "",
     bundle: Annotated[
-        Path | None, Option(metavar="FILE", help="Write a zip file for a bug report, after a preview.")
+        Path | None, Option(metavar="FILE", help="Write the report to this file, after a preview.")
     ] = None,
     yes: Yes = False,
     as_json: AsJson = False,
@@ -59,9 +65,12 @@ def doctor(
         print(msgspec.json.encode({"findings": findings}).decode())
     else:
         show_findings(findings)
-    if bundle is not None:
+    if report or job or bundle:
         with report_errors(as_json):
-            pack(bundle, list(bug_report.collect_sections(home, client, findings)), yes)
+            parts = list(bug_report.collect_sections(home, client, findings))
+            if job:
+                parts.append(("job.txt", bug_report.describe_job(*explain_job(job, None, home, on))))
+            pack(bundle or Path(time.strftime("meshwit-report-%Y%m%d-%H%M%S.zip")), parts, yes or not bundle)
     if any(finding.state == "fail" for finding in findings):
         raise click.exceptions.Exit(ExitCode.FAILED)
 

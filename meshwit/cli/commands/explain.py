@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import msgspec
@@ -37,26 +38,31 @@ def explain(
     On the device that started a job, also list what each attempt of a run read and wrote, and why it was repeated
     or missed the cache.
     """
-    meant = job
     with report_errors(as_json):
-        try:
-            with peer_for_jobs(home, on) as client:
-                view = find_job(job, client)
-                meant, first = view.id, first_number(view.kind, is_attached=view.program)
-                lines = client.explain(meant, item and item - first)
-                if item and first:
-                    lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
-        except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
-            if not (meant := attempt_log.find_logged_job(meant)):
-                raise
-            lines = []
+        meant, lines = explain_job(job, item, home, on)
+    if as_json:
+        print(msgspec.json.encode({"job": meant, "item": item, "lines": lines}).decode())
+    else:
+        print("\n".join(sanitize(line) for line in lines))
+
+
+def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
+    """Return the job's id and the lines of its explanation. Raises CommandError and PeerError."""
+    meant = job
+    try:
+        with peer_for_jobs(home, on) as client:
+            view = find_job(job, client)
+            meant, first = view.id, first_number(view.kind, is_attached=view.program)
+            lines = client.explain(meant, item and item - first)
+            if item and first:
+                lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
+    except (CommandError, PeerError):  # peers do not keep the jobs of `each` and of Python calls
+        if not (meant := attempt_log.find_logged_job(meant)):
+            raise
+        lines = []
     attempts = attempt_log.read_attempts(meant)
     if item is None:
         lines += WastedWork(attempts).explain()
     else:
         lines += (line for attempt in attempts if attempt.item == item for line in attempt.describe())
-    lines = lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]
-    if as_json:
-        print(msgspec.json.encode({"job": meant, "item": item, "lines": lines}).decode())
-    else:
-        print("\n".join(sanitize(line) for line in lines))
+    return meant, lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]

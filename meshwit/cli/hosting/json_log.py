@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.cli.hosting.log_file import LogFile
+from meshwit.files.log_file import LogFile
 from meshwit.peer.control.api import MeshEvent
 from meshwit.version import __version__
 

@@ -15,11 +15,11 @@ from typing import Final
 
 import msgspec
 
-from meshwit.cli.hosting.log_file import LogFile
 from meshwit.cli.hosting.up_join import LineReader, PlainPrompt, TerminalPrompt, approval_lines
 from meshwit.cli.hosting.up_screens import PlainScreen
 from meshwit.client.connection import waiting_peers
 from meshwit.client.device.background_peer import ChildMessage
+from meshwit.files.log_file import LogFile
 from meshwit.peer.control.runtime_file import own_folder
 from meshwit.system.standard_streams import take_stdin
 

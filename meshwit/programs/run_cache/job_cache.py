@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.files.blob_store import file_hash
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.programs.messages import HOME_VARIABLE, RunReply, RunRequest, pack, unpack
 from meshwit.programs.run_cache import run_store
 from meshwit.programs.run_cache.cache_modes import is_by_content
@@ -86,6 +87,8 @@ class JobCache:
                 found = self._match(decode_run(file.read_bytes()), prepared, request)
             except (OSError, ValueError):
                 found = _DAMAGED
+            if IS_DEBUGGING:
+                log_debug("the entry %s: %s", file, found if isinstance(found, CacheUse) else "matches")
             if isinstance(found, CacheUse):
                 causes.append(found)
             elif not self._list_lost(found.run):
@@ -181,6 +184,8 @@ class JobCache:
 def store_run(run: CachedRun) -> str:
     """Add an entry. Returns why that has failed, if it has."""
     data = encode_run(run)
+    if IS_DEBUGGING:
+        log_debug("storing %s, which depends on %s", run.key, list(run.paths))
     try:
         run_store.add_variant(run.key, digest_of(data)[:_NAME_BYTES].hex(), data)
     except OSError as reason:

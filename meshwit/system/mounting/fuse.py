@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import enum
 import errno
 import os
 import stat
@@ -41,6 +42,41 @@ _ATTRIBUTES: Final = struct.Struct("<3Q3q7I12x")
 _OPENED: Final = struct.Struct("<QI4x")
 _RANGE: Final = struct.Struct("<QQI")
 _NAME: Final = struct.Struct("<QQII")
+
+
+class _Opcode(enum.IntEnum):
+    """The kinds of request that are answered."""
+
+    LOOKUP = 1
+    FORGET = 2
+    GETATTR = 3
+    SETATTR = 4
+    READLINK = 5
+    SYMLINK = 6
+    MKNOD = 8
+    MKDIR = 9
+    UNLINK = 10
+    RMDIR = 11
+    RENAME = 12
+    LINK = 13
+    OPEN = 14
+    READ = 15
+    WRITE = 16
+    STATFS = 17
+    RELEASE = 18
+    SETXATTR = 21
+    LISTXATTR = 23
+    FLUSH = 25
+    INIT = 26
+    OPENDIR = 27
+    READDIR = 28
+    RELEASEDIR = 29
+    ACCESS = 34
+    CREATE = 35
+    INTERRUPT = 36
+    BATCH_FORGET = 42
+    FALLOCATE = 43
+    RENAME2 = 45
 
 
 class NodeAttributes(NamedTuple):
@@ -135,38 +171,38 @@ class FuseConnection:
         self.minor = 0
         self._device, self._files, self._owner, self._lock, self._on_error = device, files, owner, lock, on_error
         self._handlers: dict[int, Callable[[int, memoryview], bytes | None]] = {
-            1: self._lookup,
-            2: lambda node, body: files.forget(node, int.from_bytes(body[:8], "little")),
-            3: lambda node, _: self._pack_status(files.examine(node)),
-            4: self._set_attributes,
-            5: lambda node, _: files.read_link(node),
-            6: self._make_link,
-            8: self._make_node,
-            9: self._make_folder,
-            10: self._remove,
-            11: self._remove,
-            12: lambda node, body: self._rename(node, body, body[8:], 0),
-            13: self._link,
-            14: lambda node, body: _pack_opened(files.open(node, _number(body))),
-            15: lambda node, body: files.read(node, *_RANGE.unpack_from(body)[1:]),
-            16: self._write,
-            17: self._measure_disk,
-            18: self._release,
-            21: self._set_extended_attribute,
-            23: self._list_extended_attributes,
-            26: self._initialize,
-            27: lambda node, _: _OPENED.pack(files.open_folder(node), 0),
-            28: lambda _, body: files.list_folder(*_RANGE.unpack_from(body)),
-            29: self._release,
-            34: self._check_access,
-            35: self._create,
-            36: lambda *_: None,  # an interruption: every request is answered soon anyway
-            42: self._forget_many,
-            43: self._allocate,
-            45: lambda node, body: self._rename(node, body, body[16:], _number(body[8:])),
+            _Opcode.LOOKUP: self._lookup,
+            _Opcode.FORGET: lambda node, body: files.forget(node, int.from_bytes(body[:8], "little")),
+            _Opcode.GETATTR: lambda node, _: self._pack_status(files.examine(node)),
+            _Opcode.SETATTR: self._set_attributes,
+            _Opcode.READLINK: lambda node, _: files.read_link(node),
+            _Opcode.SYMLINK: self._make_link,
+            _Opcode.MKNOD: self._make_node,
+            _Opcode.MKDIR: self._make_folder,
+            _Opcode.UNLINK: self._remove,
+            _Opcode.RMDIR: self._remove,
+            _Opcode.RENAME: lambda node, body: self._rename(node, body, body[8:], 0),
+            _Opcode.LINK: self._link,
+            _Opcode.OPEN: lambda node, body: _pack_opened(files.open(node, _number(body))),
+            _Opcode.READ: lambda node, body: files.read(node, *_RANGE.unpack_from(body)[1:]),
+            _Opcode.WRITE: self._write,
+            _Opcode.STATFS: self._measure_disk,
+            _Opcode.RELEASE: self._release,
+            _Opcode.SETXATTR: self._set_extended_attribute,
+            _Opcode.LISTXATTR: self._list_extended_attributes,
+            _Opcode.INIT: self._initialize,
+            _Opcode.OPENDIR: lambda node, _: _OPENED.pack(files.open_folder(node), 0),
+            _Opcode.READDIR: lambda _, body: files.list_folder(*_RANGE.unpack_from(body)),
+            _Opcode.RELEASEDIR: self._release,
+            _Opcode.ACCESS: self._check_access,
+            _Opcode.CREATE: self._create,
+            _Opcode.INTERRUPT: lambda *_: None,  # every request is answered soon anyway
+            _Opcode.BATCH_FORGET: self._forget_many,
+            _Opcode.FALLOCATE: self._allocate,
+            _Opcode.RENAME2: lambda node, body: self._rename(node, body, body[16:], _number(body[8:])),
         }
         if reports_closes:
-            self._handlers[25] = self._flush
+            self._handlers[_Opcode.FLUSH] = self._flush
 
     def serve(self) -> None:
         """Run until the mount is gone. After ENOSYS, the kernel stops making that kind of request."""

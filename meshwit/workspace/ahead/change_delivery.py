@@ -16,6 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system import SYSTEM
 from meshwit.system.disks.mount_points import find_mount_point, is_mounted
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
@@ -30,6 +31,7 @@ from meshwit.workspace.entries import (
     PathEntry,
     StoredContent,
     content_size,
+    describe_changes,
     describe_status,
     open_content,
 )
@@ -84,6 +86,10 @@ class FolderArrival:
             path for path in differing if not (self._is_from_job(path) or self._is_remnant(path, changes[path]))
         }
         forked = differing - (of_others - self.withheld)
+        if IS_DEBUGGING:
+            log_debug("delivering to %s: %s", log.folder, describe_changes(changes))
+            log_debug("not as the job knew them: %s; of these, edited by others: %s", differing, of_others)
+        # Two leaders may both have updated a file. The run that built on the other version is then repeated.
         if self._may_reject and not forked.isdisjoint(change_set.updated):
             log.append(replace(logged, is_rejected=True))
             return

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.blob import BlobSource
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.file_leases import is_open_for_writing
@@ -44,6 +45,7 @@ from meshwit.workspace.entries import (
     EntryKind,
     PathEntry,
     content_size,
+    describe_changes,
     describe_status,
     open_content,
 )
@@ -136,6 +138,8 @@ class Destination:
         Raises:
             OSError: the folder cannot be changed, for example on a full disk. It is then as before.
         """
+        if IS_DEBUGGING:
+            log_debug("job %s, attempt %s in %s: %s", self.job, label, self._folder, describe_changes(attempt.changes))
         if discard := check_findings(attempt) or self._check_paths(attempt):
             return discard
         if attempt.kinds is not None:
@@ -204,6 +208,10 @@ class Destination:
             attempt = attempt._replace(changes=changes, tool_state=attempt.tool_state - contested)
         if isinstance(verdict := validate(attempt, current), Discard):
             return verdict
+        if IS_DEBUGGING:
+            for path, action in verdict.actions.items():
+                seen, now = attempt.seen.get(path, ABSENT_ENTRY), current[path].entry
+                log_debug("%s %r; it saw %s, and there is %s", action.name, path, seen.version, now.version)
         plan = TransactionPlan(self._folder, journal, attempt, current, label)
         plan.add(verdict.actions)
         if record.note is not None:

@@ -28,6 +28,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from meshwit.files.atomic_write import open_atomically
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.disks.mount_points import find_mount_point, is_mounted
 from meshwit.system.file_copies import copy_mode
@@ -283,6 +284,8 @@ class FolderJournal:
         assert self._group is not None
         steps = TransactionSteps(self.folder, transaction)
         offset = self.file.append(transaction, Phase.TAKING if transaction.needs_phases else Phase.PLACING)
+        if IS_DEBUGGING:
+            log_debug("%s commits at %d: %s", self.path.name, offset, transaction)
         self._group.additions += transaction.only_adds
         if not transaction.only_adds or self._group.additions <= SYNCED_ADDITIONS_MAX:
             sync_paths([self.file.path])
@@ -424,6 +427,8 @@ class FolderJournal:
 
     def _reverse(self, record: JournalRecord, *, is_undo: bool) -> dict[bytes, str]:
         offset, _, phase, transaction = record
+        if IS_DEBUGGING:
+            log_debug("%s reverses the record at %d, in the phase %s", self.path.name, offset, phase.name)
         steps = TransactionSteps(self.folder, transaction)
         if phase is not Phase.TAKING:
             if not is_undo:

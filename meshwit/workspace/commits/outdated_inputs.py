@@ -14,6 +14,7 @@ import threading
 from pathlib import Path
 from typing import NamedTuple
 
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.commits.journal_file import JournalFile
 from meshwit.workspace.commits.journal_folders import journal_path
@@ -76,6 +77,8 @@ def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
         is_only_read = used not in written and cause not in above
         is_harmless = kind is PathKind.SOFTWARE or (not may_have_locked and _is_later_edit(attempt, observed, cause))
         (edits if is_only_read and is_harmless and cause not in of_tasks else conflicts)[used] = None
+    if IS_DEBUGGING:
+        log_debug("outdated: %s; changed by the job: %s; conflicts: %s", found, of_tasks, list(conflicts))
     return OutdatedInputs(list(conflicts), list(edits))
 
 

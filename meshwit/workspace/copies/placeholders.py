@@ -51,8 +51,11 @@ def probe_access_times(folder: Path) -> AccessRecording:
     file.read_bytes()
     os.listdir(folder)
     os.path.exists(link)
-    is_recorded = [os.lstat(path).st_atime_ns > UNREAD_NS for path in (file, folder, link)[: 2 + has_guard]]
-    return AccessRecording(is_recorded[0], is_recorded[1], has_guard and is_recorded[2])
+
+    def is_recorded(path: Path) -> bool:
+        return os.lstat(path).st_atime_ns > UNREAD_NS
+
+    return AccessRecording(is_recorded(file), is_recorded(folder), has_guard and is_recorded(link))
 
 
 def reset_access_time(path: Path, status: os.stat_result) -> None:

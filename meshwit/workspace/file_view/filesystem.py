@@ -93,6 +93,10 @@ class ViewFilesystem:
         """The open files, and whether each may be written other than by appending."""
         return [(handle.node, handle.writes and not handle.appends) for handle in self._files.values()]
 
+    def locate(self, node: int) -> bytes:
+        """Return the path of a node that the kernel knows."""
+        return self._layer.locate(self._nodes[node])
+
     # --- names -----------------------------------------------------------------------------------------------------
 
     def lookup(self, folder: int, name: bytes) -> NodeAttributes | None:

@@ -15,15 +15,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.intercepted_calls import answer_calls
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.local_services import find_listener
+from meshwit.system.mounting.request_log import log_requests
 from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
 from meshwit.workspace.commits.journal_folders import undo_folder
-from meshwit.workspace.entries import ContentPacker, Entries
+from meshwit.workspace.entries import ContentPacker, Entries, describe_changes
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
 from meshwit.workspace.file_view.held_contents import HeldContents
@@ -181,6 +183,8 @@ class MountedView:
             self._files.begin_trace(NOT_TRACED)
         if isinstance(self._files, LiveFilesystem):
             self.live = self._files.publisher = LivePublisher(self._layer, self._files, self._lock)
+        if IS_DEBUGGING:
+            log_requests(self._files, self._files.locate, log_debug)
         device = self.launcher.mount(shape.user, shape.group, self.private / "mount")
         self._connection = FuseConnection(
             device,
@@ -355,6 +359,10 @@ class MountedView:
                 self._importers.clear()
         self._expire(names, replaced, record.observed.folder)
         self._expire_software(software)
+        if IS_DEBUGGING:
+            used = {path: seen.dependence.name for path, seen in record.observed.paths.items()}
+            log_debug("a task has ended with the fault %s, and depends on %s", record.observed.fault, used)
+            log_debug("its changes: %s", describe_changes(changes))
         return TaskOutcome(
             changes=changes,
             observations=record.observed,

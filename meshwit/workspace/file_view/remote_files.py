@@ -23,6 +23,7 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.availability import ViewAccess
 from meshwit.workspace.file_view.block_cache import BlockCache, name_version
@@ -278,6 +279,9 @@ class RemoteFiles:
         self._began = self._began or began
         answer = self.link.ask(query)
         now = time.monotonic()
+        if IS_DEBUGGING:
+            wanted = query.paths[0] if isinstance(query, ExaminePaths) else (query.file.path, query.file.blocks[0])
+            log_debug("waited %.3f s for %s of %r", now - began, type(query).__name__, wanted)
         if isinstance(query, ExaminePaths):
             self._fastest_lookup_s = min(self._fastest_lookup_s, now - began)
             if self._fastest_lookup_s < DISTANT_S and not answer.was_queued:
