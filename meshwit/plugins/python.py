@@ -23,6 +23,7 @@ from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.pycall.chained_results import ChainedResults
 from meshwit.pycall.pickling.array_buffers import snapshot_buffer
 from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.call_pickles import (
@@ -34,7 +35,6 @@ from meshwit.pycall.pickling.call_pickles import (
     with_short_head,
 )
 from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
-from meshwit.pycall.reused_results import ReusedResults
 from meshwit.requirements.allowed_functions import PLAIN
 
 RECORDED_BYTES_MAX: Final = 256 * 1024
@@ -46,7 +46,7 @@ NO_PICKLE: Final = (
     "this device runs arbitrary code only for its owner, who can claim both devices with `meshwit mine`, or "
     "allow it to all members, with `meshwit up --sandbox` or `meshwit up --allow-pickle`"
 )
-_reused_results: Final = ReusedResults()
+_chained_results: Final = ChainedResults()
 
 
 class Python(Controller):
@@ -79,7 +79,7 @@ class Python(Controller):
             # Copy: results are sent after later calls, which may overwrite the same array.
             most, copy = (ALONE_BYTES_MAX, snapshot_buffer) if context.for_program else (math.inf, bytes)
             if context.for_program and context.is_remote and context.own:
-                _reused_results.note_call(
+                _chained_results.note_call(
                     buffers or (), (part for part in results if part.nbytes <= most), context.blobs
                 )
             return True, head, [context.blobs.put(part) if part.nbytes > most else copy(part) for part in results]

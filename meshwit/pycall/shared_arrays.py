@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
 from meshwit.lazy import lazy_module
-from meshwit.pycall.reused_results import REUSED_BYTES_MIN
+from meshwit.pycall.chained_results import CHAINED_BYTES_MIN
 
 if TYPE_CHECKING:
     import numpy as np
@@ -55,9 +55,9 @@ class SharedArrays:
         self._results: deque[int] = deque(maxlen=REMEMBERED_MAX)
 
     def note_result(self, buffers: Sequence[Any]) -> None:
-        """Note the buffers of a result that another device may have kept; see `reused_results`."""
+        """Note the buffers of a result that another device may have kept; see `chained_results`."""
         for buffer in buffers:
-            if not isinstance(buffer, Blob) and len(buffer) >= REUSED_BYTES_MIN:
+            if not isinstance(buffer, Blob) and len(buffer) >= CHAINED_BYTES_MIN:
                 self._results.append(_sample(np.frombuffer(buffer, np.uint8)))
 
     def share(self, calls: Sequence[list[Any]]) -> None:

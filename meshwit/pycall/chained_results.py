@@ -13,12 +13,12 @@ from typing import Final
 
 from meshwit.blob import Blob, BlobSource
 
-REUSED_BYTES_MIN: Final = 8 << 20
+CHAINED_BYTES_MIN: Final = 8 << 20
 UNUSED_MAX: Final = 4
 """A process stops storing results after this many in a row have not come back, as with a plain map."""
 
 
-class ReusedResults:
+class ChainedResults:
     """The latest results that one worker process has stored."""
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class ReusedResults:
         if any(isinstance(argument, Blob) and argument.hash in self._hashes for argument in arguments):
             self._unused = 0
         for result in results:
-            if result.nbytes >= REUSED_BYTES_MIN and self._unused < UNUSED_MAX:
+            if result.nbytes >= CHAINED_BYTES_MIN and self._unused < UNUSED_MAX:
                 self._unused += 1
                 with contextlib.suppress(OSError):
                     self._hashes.append(store.put(result).hash)
