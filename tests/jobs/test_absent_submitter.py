@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 import signal
+from pathlib import Path
 
 import pytest
+from playwright.sync_api import expect
 
 from tests.jobs.job_kinds import read_files
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
 from tests.mesh.devices import wait_for
+from tests.mesh.gallery import CHROMIUM, browser_on, open_page
 from tests.netlab import require_netlab
 from tests.programs.hosts import Shell, adopt, separate_hosts
 
@@ -52,6 +55,20 @@ def test_items_needing_submitter_are_listed_as_waiting(mesh):
     mesh.wait_for_delivery(script)
     mesh.wait_for_delivery(each)
     assert shell("cat *.up *.copy").stdout.split() == ["A", "B", "C", "a", "b", "c", "far"]
+
+
+@pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="needs Chromium")
+def test_the_dashboard_shows_a_held_job_as_waiting(mesh, tmp_path):
+    shell = mesh.shell()
+    line = f"echo a > a; echo a > .meshwitignore; each --detach --title copying {TOMORROW} 'cat {{}} > b' ::: a"
+    start_without_laptop(mesh, job := shell(line).stdout.strip())
+    mesh.wait_for_state(job, "held", mesh.box)
+    with browser_on(mesh.box, tmp_path) as browser:
+        page = open_page(browser, mesh.box)
+        page.locator("section", has=page.get_by_role("heading", name="Waiting")).get_by_text("copying").click()
+        expect(page.locator(".command")).to_have_text(f"cat {{}} > b in {shell.folder}", timeout=60_000)
+    mesh.switch_on()
+    mesh.wait_for_delivery(job)
 
 
 def test_concurrent_user_edits_are_kept(mesh):
