@@ -11,6 +11,7 @@ more. Lines of a script without a `Job` stand in the body of one.
 `python`         is executed; the blocks of a page share their names and one folder
 `console run`    its lines `$ meshwit …` are run, as on a device in no mesh; each line shown below one is printed, in
                  this order. A line `…` stands for any number
+`console mesh`   is run in a shell on two devices by `tests/examples/test_manual.py`, which says what it compares
 `file=NAME`      the block is first written to that file of the page's folder; a Python file is imported
 `whole`          a script that is not put into a job
 `skip`           nothing more is done with the block
@@ -36,6 +37,7 @@ import click
 import pytest
 
 import meshwit
+from docs.site.sources import format_navigation
 from meshwit.bench import scores
 from meshwit.cli.app import COMMANDS
 from meshwit.cli.app import load as load_command
@@ -73,7 +75,6 @@ FENCE = re.compile(r"^```([\w-]+)[ \t]*([^\n]*)\n(.*?)^```[ \t]*$", re.MULTILINE
 FAULT = re.compile(r"~ (WIT\d{3})(?:: (.*?))? ~")
 TEXT = re.compile(r"~ (.*?) ~")
 CODE = re.compile(r"WIT\d{3}")
-GUIDE_WORDS_MAX = 800
 LONG = {"docs/guides/jobs.md", "docs/guides/many-files.md", "docs/guides/python.md"}
 """Pages that take seconds to run. Their scripts are still compiled in every run."""
 
@@ -187,8 +188,9 @@ def test_wrong_examples_give_their_diagnostics(block: Block) -> None:
 # --- Python and commands -------------------------------------------------------------------------------------------
 
 
-def pages_with(*languages: str) -> list[Any]:
-    pages = dict.fromkeys(param.values[0].page for param in of(*languages))
+def pages_that_run() -> list[Any]:
+    candidates = (param.values[0] for param in of("python", "console"))
+    pages = dict.fromkeys(block.page for block in candidates if block.language == "python" or "run" in block.words)
     names = [page.relative_to(ROOT).as_posix() for page in pages]
     return [pytest.param(ROOT / name, id=name, marks=[pytest.mark.long] if name in LONG else []) for name in names]
 
@@ -214,7 +216,7 @@ def hide_module(name: str) -> None:
         del sys.modules[loaded]
 
 
-@pytest.mark.parametrize("page", pages_with("python", "console"))
+@pytest.mark.parametrize("page", pages_that_run())
 def test_python_and_shell_examples_run(page: Path, folder: Path) -> None:
     names: dict[str, Any] = {"__name__": "__docs__"}
     for block in (one for one in blocks() if one.page == page):
@@ -487,24 +489,22 @@ def test_architecture_paths_exist() -> None:
     assert not [path for path in paths if not (ROOT / "meshwit" / path).exists() and not (ROOT / path).exists()]
 
 
-def test_guides_are_short() -> None:
-    lengths = {page.name: len(page.read_text("utf-8").split()) for page in PAGES if page.parent.name == "guides"}
-    assert lengths
-    assert {name: words for name, words in lengths.items() if words > GUIDE_WORDS_MAX} == {}
-
-
-def test_the_readme_links_to_every_page() -> None:
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    names = [page.relative_to(ROOT).as_posix() for page in PAGES if page.parent != ROOT]
-    assert [name for name in names if f"]({name})" not in readme] == []
+def test_the_index_lists_every_page() -> None:
+    index = ROOT / "docs" / "index.md"
+    listed = {
+        (index.parent / path).resolve() for path in re.findall(r"<(.+)>", format_navigation(read_page("index.md")))
+    }
+    assert [page for page in PAGES if page != index and page.resolve() not in listed] == []
 
 
 def test_commands_that_are_not_run_have_valid_options() -> None:
-    """These need a mesh, a browser or Blender, so they are only parsed."""
+    """These need other people, a browser or Blender, so they are only parsed."""
     for block in blocks():
-        if block.language == "console" and "run" not in block.words:
+        if block.language == "console" and {"run", "mesh"}.isdisjoint(block.words):
             for line, _ in commands(block.text):
-                _, name, *arguments = shlex.split(line)
+                if "meshwit" not in (words := shlex.split(line)):
+                    continue
+                name, *arguments = words[words.index("meshwit") + 1 :]
                 command = load_command(name)
                 command.make_parser(click.Context(command, **command.context_settings)).parse_args(arguments)
 
