@@ -91,7 +91,7 @@ def _one(made: Crew, script: str, source: random.Random, options: argparse.Names
     killed = 0
     if source.random() < options.kills:
         time.sleep(source.uniform(0.0, 0.1))
-        workers = source.choice(made.members).workers()
+        workers = list(filter(_runs_tasks, source.choice(made.members).workers()))
         if workers:
             source.choice(workers).kill()
             killed = 1
@@ -102,6 +102,14 @@ def _one(made: Crew, script: str, source: random.Random, options: argparse.Names
     finally:
         notes.unlink(missing_ok=True)
     return killed
+
+
+def _runs_tasks(process: psutil.Process) -> bool:
+    """Return whether a child of a peer is a worker process, and not one that leads scripts."""
+    try:
+        return "meshwit.peer.exec.worker_main" in process.cmdline()
+    except psutil.Error:
+        return False
 
 
 def _of(member: Member) -> dict[str, float]:

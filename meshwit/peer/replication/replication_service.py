@@ -63,7 +63,10 @@ GATHER_S: Final = 0.6
 """Wait before a job without a leader is resumed, so that other peers can send records that are missing here."""
 OFFERED_S: Final = 15.0
 """A job with `DeliveryTerms` waits for all of those, until none has arrived for this long."""
-EXPIRE_EVERY_S: Final = 600.0
+EXPIRE_EVERY_S: Final = 60.0
+"""An expired job stays in memory for up to this long."""
+SIZE_CHECK_ROUNDS: Final = 10
+"""Unless a job has expired, only one in this many rounds reads the store, to enforce its size limit."""
 
 
 class ReplicationService:
@@ -502,16 +505,18 @@ class ReplicationService:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def _expire(self) -> None:
-        self._expire_timer = self._loop.call_later(EXPIRE_EVERY_S, self._expire)
-        self._spawn(self._on_expiry())
+    def _expire(self, rounds: int = 0) -> None:
+        self._expire_timer = self._loop.call_later(EXPIRE_EVERY_S, self._expire, rounds + 1)
+        self._spawn(self._on_expiry(checks_size=rounds % SIZE_CHECK_ROUNDS == 0))
 
-    async def _on_expiry(self) -> None:
+    async def _on_expiry(self, *, checks_size: bool) -> None:
         needed = [
             job
             for job, spec in self.stored_jobs.specs.items()
             if not self.is_over(job) or (spec.delivery is not None and not self.is_delivered(spec))
         ]
+        if not (checks_size or self.stored_jobs.list_overdue(self._wall()).difference(needed)):
+            return
         for job in await self.stored_jobs.expire(self._wall(), needed):
             self._recorder.leave(job)
             self.core.forget(job)

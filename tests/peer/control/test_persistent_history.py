@@ -14,6 +14,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.jobs import thumbnails
+from meshwit.peer.replication import replication_service
 from meshwit.peer.replication.records import Content, EndRecord, JobSpec
 from meshwit.peer.replication.store import history_store
 from meshwit.peer.replication.store.history_store import DAYS, FILE, HistoryStore
@@ -81,6 +82,25 @@ def test_a_job_is_remembered_when_its_results_are_gone(tmp_path: Path, monkeypat
         results = served.client._get(f"jobs/{job}/results", dict, 60)
         assert results["script"]["text"] == SCRIPT
         assert results["results"] == [] and "no longer kept" in results["trace"][0]
+
+
+def test_a_running_peer_drops_an_expired_job_before_its_next_size_check(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(replication_service, "EXPIRE_EVERY_S", 0.05)
+    monkeypatch.setattr(replication_service, "SIZE_CHECK_ROUNDS", 10**9)
+    with ServedEngine(tmp_path, installed(), blobs=tmp_path / "blobs", journal=tmp_path) as served:
+        job = served.client._post("start", {"text": SCRIPT}, str)
+        served.client._get(f"jobs/{job}/results", dict, 60)
+        assert served.engine.replicated is not None
+        replication = served.engine.replicated.replication
+        assert job in replication.stored_jobs.specs
+        monkeypatch.setattr(replication, "_wall", lambda: time.time() + 2 * 86_400)
+        until = time.monotonic() + 60
+        while job in replication.stored_jobs.specs:
+            assert time.monotonic() < until, "the job was kept"
+            time.sleep(0.05)
 
 
 def test_thumbnails_outlive_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

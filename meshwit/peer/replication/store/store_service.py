@@ -160,6 +160,10 @@ class StoreService:
         """Find where to reopen a finished job. Raises StoreError."""
         return await self._disk.run(find_reopening, self._disk.store, job, plan)
 
+    def list_overdue(self, now_s: float) -> set[str]:
+        """Return the jobs that are past their retention time, without reading the disk."""
+        return {job for job, spec in self.specs.items() if self._ended_at.get(job, now_s) + spec.keep_s < now_s}
+
     async def expire(self, now_s: float, running: Iterable[str]) -> list[str]:
         """Delete and return the jobs expired at `now_s` (seconds since 1970), except `running` ones."""
         with contextlib.suppress(StoreError):
