@@ -18,11 +18,15 @@ from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.results import RETURNED
+from meshwit.lazy import lazy_module
+from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView
 from meshwit.peer.delivery.missing_folders import describe_missing_folder
+
+_map_delivery = lazy_module("meshwit.client.executor.map_delivery")
 
 
 def follow_delivered(
@@ -94,6 +98,8 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
             note = f"its files are in {out}" if job.terms.manifest is not None else ""
         else:
             note = destination and f"its files go to {destination} on {view.submitter}; --out FOLDER writes them here"
+        if job.terms.kind == JobKind.MAP and (fetches or out is not None):
+            _map_delivery.save_values(job, out or Path())
     except OSError as reason:
         raise CommandError(f"the results cannot be written: {reason}", code=ExitCode.FAILED) from None
     if note and not quiet:

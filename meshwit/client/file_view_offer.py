@@ -74,17 +74,24 @@ def offer_python(
     return CallerView(terms, os.getcwdb(), python=sys.executable, user=user, group=group)
 
 
-def list_copying(requires: str, members: Sequence[PeerView], arch: str) -> dict[str, str]:
-    """The other devices that may run a job but not in a view, each with the reason."""
+def list_eligible(requires: str, members: Sequence[PeerView]) -> list[PeerView]:
+    """Return the devices that are online and may meet a requirement."""
     known = {name for member in members for name in member.capabilities}
     requirement = expand_program_names(parse_requirement(requires), known.__contains__)
-    reasons = {}
+    eligible = []
     for member in members:
-        offered: Mapping[str, object] = {**member.capabilities, "home": False, "mine": member.own, "runs_code": True}
-        if (
-            not member.me
-            and member.state in ("alive", "suspect")
-            and undecided_conditions(requirement, offered) is not None
-        ):
-            reasons[member.name] = explain_copying(member.capabilities, arch) if member.own else "it is not yours"
+        relation = {"home": member.me, "mine": member.own or member.me, "runs_code": True}
+        offered: Mapping[str, object] = {**member.capabilities, **relation}
+        if member.state in ("alive", "suspect") and undecided_conditions(requirement, offered) is not None:
+            eligible.append(member)
+    return eligible
+
+
+def list_copying(requires: str, members: Sequence[PeerView], arch: str) -> dict[str, str]:
+    """The other devices that may run a job but not in a view, each with the reason."""
+    reasons = {
+        member.name: explain_copying(member.capabilities, arch) if member.own else "it is not yours"
+        for member in list_eligible(requires, members)
+        if not member.me
+    }
     return {name: reason for name, reason in reasons.items() if reason}

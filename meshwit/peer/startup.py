@@ -207,7 +207,7 @@ async def running_parts(
         )
         monitor = WorkMonitor(engine, parts.bulletin, lambda: parts.benchmark_service.own_score)
         deliveries = DeliveryService(engine, parts.bulletin, home.folder, profile.folder)
-        python_jobs = PythonJobs(engine, deliveries.private)
+        python_jobs = PythonJobs(engine, deliveries)
         trainings = TrainingJobs(engine, deliveries.folders, home.folder)
         scheduled = ScheduledJobs(
             engine,

@@ -15,6 +15,7 @@ from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import RunReply
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions
 from meshwit.workspace.ahead.manifest import CallerTraits
+from meshwit.workspace.ahead.relocation import move_changes, move_observations
 from meshwit.workspace.ahead.stand_in import StandIn, is_system_path
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.queries import CallerProfile
@@ -80,27 +81,9 @@ class AwayFolder(CallerFolder):
                 raise UnsentPathError(display_path(path))
         if observed is None:
             return reply
-        observed = replace(
-            observed,
-            paths={root + path: seen for path, seen in observed.paths.items()},
-            listings={root + path: listing for path, listing in observed.listings.items()},
-            shared_folders=[root + path for path in observed.shared_folders],
-            opened_folders={root + path for path in observed.opened_folders},
-            revised={root + path for path in observed.revised},
-            omitted={root + path if path.startswith(b"/") else path: why for path, why in observed.omitted.items()},
-        )
-        return replace(reply, observations=observed, changes=_move(reply.changes, b"/", root + b"/"))
+        observed = move_observations(observed, root)
+        return replace(reply, observations=observed, changes=move_changes(reply.changes, b"/", root + b"/"))
 
     def restore(self, changes: Entries) -> Entries:
         """The reverse of `relocate`."""
-        return _move(changes, self._stand_in.root + b"/", b"/")
-
-
-def _move(changes: Entries, old: bytes, new: bytes) -> Entries:
-    def move(path: bytes) -> bytes:
-        return new + path.removeprefix(old) if path.startswith(old) else path
-
-    return {
-        move(path): replace(change, source=move(change.source), same_as=move(change.same_as))
-        for path, change in changes.items()
-    }
+        return move_changes(changes, self._stand_in.root + b"/", b"/")

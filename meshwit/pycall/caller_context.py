@@ -113,6 +113,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """The file in which the first calls on its device list the paths that they use, if those are to be sent ahead."""
     loaded_files: bytes = b""
     """Only for the peer that serves its `view`; see `caller_state.loaded_files`."""
+    report: bytes = b""
+    """The file for their `CallReport`s, beside the change log of its map."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

@@ -1,4 +1,4 @@
-"""Finds the existing files and folders that the items of a map, or its function, name."""
+"""Finds the files and folders that the items of a map, or its function, name."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from typing import Final
 from meshwit.pycall.pickling.used_names import names_in
 
 PATH_CHARS_MAX: Final = 1024
+_OF_DEVICE: Final = ("/dev/", "/proc/", "/sys/")
 _DEPTH_MAX: Final = 4
 _MISSES_MAX: Final = 32
 """A collection whose first values name nothing is data. Searching all of it would cost a system call per string."""
@@ -54,9 +55,26 @@ def list_spellings(path: str, folder: str) -> set[bytes]:
     return {os.fsencode(name.replace(os.sep, "/")) for name in names}
 
 
+def is_outside(path: str) -> bool:
+    """Whether a path is spelled in a way that does not lead into a copy of the current folder."""
+    return os.path.isabs(os.path.expanduser(path)) or os.path.normpath(path).split(os.sep)[0] == os.pardir
+
+
 def _is_path(name: str) -> bool:
-    """A string such as "." or "/" would name everything, and is more often a separator."""
-    if len(name) > PATH_CHARS_MAX or not os.path.exists(name):
+    """An output need not exist yet. It matters only if it is outside, where its folder gives it away."""
+    if len(name) > PATH_CHARS_MAX or not name.strip("./\\~") or "\0" in name or name.startswith(_OF_DEVICE):
+        return False
+    if os.path.exists(name):
+        return True
+    folder = (
+        os.path.dirname(os.path.expanduser(name)) if name.startswith(("~/", os.pardir)) or os.path.isabs(name) else ""
+    )
+    return bool(folder.strip("/\\")) and os.path.isdir(folder)
+
+
+def is_input(name: str) -> bool:
+    """Whether a path exists and can be an input. The current folder and those above it would stand for everything."""
+    if not os.path.exists(name):
         return False
     return not os.path.join(os.getcwd(), "").startswith(os.path.join(os.path.realpath(name), ""))
 

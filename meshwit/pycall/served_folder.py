@@ -11,7 +11,7 @@ import shutil
 import uuid
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
@@ -24,6 +24,9 @@ from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, Fol
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside
+
+if TYPE_CHECKING:
+    from meshwit.workspace.ahead.call_changes import CallChanges
 
 SENT_BYTES_MAX: Final = 2 * 10**9
 """For one access. A call that needs more runs where the data is."""
@@ -92,23 +95,34 @@ def stored_contents(entries: Entries) -> list[tuple[str, int]]:
 
 
 class ServedFolder:
-    """Answers queries about one folder. Thread-safe, and blocking."""
+    """Answers queries about one folder. Thread-safe, and blocking.
+
+    Args:
+        recorded: is given for a map whose folder was sent ahead.
+    """
 
     def __init__(
-        self, folder: Path, store: BlobSource, environment: Mapping[str, str], job: str = "", title: str = ""
+        self,
+        folder: Path,
+        store: BlobSource,
+        environment: Mapping[str, str],
+        job: str = "",
+        title: str = "",
+        recorded: CallChanges | None = None,
     ) -> None:
+        self._recorded, self._stand_in = recorded, recorded.stand_in if recorded else None
         self._folder, self._store, self._environment = folder, store, environment
         self._destination = Destination(folder, store, job or uuid.uuid4().hex[:16], title)
         self._destination.note_work_in_place()  # calls on the caller's device use the folder itself
         self._reader: FolderSnapshot | None = None
 
-    def answer(self, query: FolderQuery) -> FolderAnswer:
-        """Never raises."""
+    def answer(self, query: FolderQuery, item: int | None = None) -> FolderAnswer:
+        """Answer the query of an item's call. This never raises."""
         try:
             if isinstance(query, Describe):
                 with FOLDER_LOCK:
                     return self._describe(query)
-            return self._read(query) if isinstance(query, Read) else self._commit(query)
+            return self._read(query) if isinstance(query, Read) else self._commit(query, item)
         except NotPortableError as reason:
             return FolderAnswer(refusal=display_path(os.fsencode(f"it {reason}")))
         except (OSError, ValueError) as reason:
@@ -119,7 +133,8 @@ class ServedFolder:
         needs = CommandNeeds(os.fsdecode(query.command), self._folder, self._environment)
         if needs.outside or any({b"..", b""} & set(each.split(b"/")) for each in query.patterns):
             raise NotPortableError(f"uses {needs.outside or 'a pattern'}, which is not a relative path in the folder")
-        snapshot = FolderSnapshot(self._folder, None, with_small_files=bool(query.command))
+        unsent = self._stand_in.unsent if self._stand_in else None
+        snapshot = FolderSnapshot(self._folder, None, with_small_files=bool(query.command), unsent=unsent)
         patterns = [*map(os.fsdecode, query.patterns), *needs.patterns]
         view = snapshot.view([*named, *needs.paths], patterns)
         names_inputs = view.layers[1:] or any(each.kind is EntryKind.FILE for each in view.files.values())
@@ -141,11 +156,15 @@ class ServedFolder:
                 raise NotPortableError(f"found {display_path(path)} changing")
         return FolderAnswer({path: found[path] for path in query.entries})
 
-    def _commit(self, query: Commit) -> FolderAnswer:
+    def _commit(self, query: Commit, item: int | None) -> FolderAnswer:
         appended = {path for path, entry in query.entries.items() if entry.kind is EntryKind.APPENDED}
         attempt = Attempt(query.entries, query.seen, keeps_conflicts=query.label is not None, append_only=appended)
         attempt = attempt._replace(kinds=PathKinds(os.fsencode(self._folder), changed=query.entries))
-        if isinstance(outcome := self._destination.apply(attempt, query.label or ""), Discard):
+        if self._recorded is None:
+            outcome = self._destination.apply(attempt, query.label or "")
+        else:
+            outcome = self._recorded.apply(self._destination, attempt, query.label or "", item)
+        if isinstance(outcome, Discard):
             raise NotPortableError(outcome.detail)
         return FolderAnswer(conflicts=outcome.conflicts)
 
@@ -153,4 +172,6 @@ class ServedFolder:
         for path in paths:
             if path != b".":
                 join_inside(self._folder, path)
+            if self._stand_in and self._stand_in.find_unsent(path):
+                raise NotPortableError("was not sent ahead")
         return list(map(os.fsdecode, paths))

@@ -70,6 +70,9 @@ class ViewedStamps:
                 if is_read and seen.status:
                     stamps.statuses[path] = stamp_status(seen.status.size, seen.status.modified_ns)
         stamps.inputs.extend(self._stamp_listings(observed, kinds, searched))
+        if live := observed.live:  # logs and checkpoints change while a call runs, and are not validated
+            stamps.inputs = [seen for seen in stamps.inputs if not live.may_change(seen.name, is_folder=not seen.stamp)]
+            stamps.outputs = [seen for seen in stamps.outputs if not live.covers(seen.name)]
         return stamps
 
     def _stamp_use(self, path: bytes, seen: Observation) -> CallInput:

@@ -8,7 +8,9 @@ import sys
 
 import pytest
 
+from meshwit.client.executor import task_output
 from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.model.durations import format_duration
 from tests.portability import IS_WINE
 
 PROGRAM = """
@@ -75,3 +77,19 @@ def test_notebook_shows_line(tmp_path, monkeypatch):
     nbclient.NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
     shown = "".join(each.text for each in notebook.cells[0].outputs if each.name == "stderr")
     assert f"\r[{'#' * 30}] 12 of 12 in " in shown
+
+
+def test_earlier_results_do_not_shorten_the_time_left():
+    line = ProgressLine(100, earlier=80)
+    line.advance_to(90)
+    line.close()
+    assert line.text(30.0).endswith(f"90 of 100, {format_duration(30.0)} left")
+
+
+@pytest.mark.parametrize(
+    ("printed", "shown"),
+    [("\r 0%\r50%\r100%\n", ["100%"]), ("a\r\n\r\nb\r\n", ["a", "", "b"]), ("start\n1\r2\r", ["start", "2"])],
+)
+def test_a_bar_in_a_call_keeps_to_one_line(capsys, printed, shown):
+    task_output.show(printed, 3, "")
+    assert capsys.readouterr().out.splitlines() == [f"[3] {line}" for line in shown]

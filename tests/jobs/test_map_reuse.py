@@ -38,7 +38,7 @@ def desk():
 
 
 class Caller:
-    """Runs a program repeatedly, and keeps the `values`, newly `computed` items and `messages` of the last run."""
+    """Runs a program repeatedly, and keeps the `values` and `messages` of the last run."""
 
     def __init__(self, shell):
         self.shell, self._tokens = shell, set()
@@ -50,6 +50,7 @@ class Caller:
         return json.loads(ended.stdout)
 
     def run(self, source, before="", code=0):
+        """Return the positions of the results that are new."""
         results = self.print(source, before, code)
         self.values = [value for value, _ in results]
         computed = [number for number, (_, token) in enumerate(results) if token not in self._tokens]
@@ -77,7 +78,7 @@ def test_a_map_over_100_files_computes_only_what_is_missing_or_changed(caller, d
             time.sleep(0.15)
             return formats.read(path), token()
         results = meshwit.map(total, sorted(glob.glob("data/*")), name="{name}")
-        if os.path.exists("crash"):
+        if "CRASH" in os.environ:
             while len(meshwit.fetch_items("{name}").values) < 80:
                 time.sleep(0.1)
             meshwit.attach("{name}").cancel()
@@ -85,8 +86,8 @@ def test_a_map_over_100_files_computes_only_what_is_missing_or_changed(caller, d
             os._exit(9)
         show(results)
     """
-    finished = len(caller.run(source, "touch crash;", code=9))
-    assert len(caller.run(source, "rm crash;")) == 100 - finished <= 20
+    finished = len(caller.run(source, "CRASH=1", code=9))
+    assert len(caller.run(source)) == 100 - finished <= 20
     assert caller.values == list(range(1, 101))
     assert caller.run(source, """python -c 'import formats; formats.write("data/01", 500)';""") == [1]
     assert caller.values == [1, 501, *range(3, 101)] and "data/01" in caller.messages
@@ -125,7 +126,7 @@ def test_a_compiled_function_is_recognised(caller):
         show(meshwit.map(lambda n: (scale(n), token()), range(3), name="numba", requires="home"))
     """
     caller.run(source)
-    assert caller.run("\n" + source) == []
+    assert caller.run("\n" + source, "UNRELATED=1") == []
     caller.run(source.replace("2 * n", "3 * n"))
     assert caller.values == [0, 3, 6]
 
@@ -183,3 +184,23 @@ def test_calls_that_no_view_can_serve_work_in_place(caller):
         show(n for n, in sqlite3.connect("study.db").execute("select n from trials order by n"))
     """
     assert caller.print(source) == list(range(6))
+    assert "discarded" in caller.messages
+
+
+def test_live_files_arrive_early_and_are_no_inputs(caller):
+    source = """
+        def train(n):
+            os.makedirs("saved", exist_ok=True)
+            with open(f"saved/{n}", "w") as file:
+                file.write("epoch 1")
+            while not os.path.exists("seen"):
+                time.sleep(0.1)
+            return n, token()
+        results = meshwit.map(train, range(2), name="live", live=["saved", "seen"], requires="home")
+        while not glob.glob("saved/*"):
+            time.sleep(0.1)
+        open("seen", "w").close()
+        show(results)
+    """
+    assert caller.run(source) == [0, 1]
+    assert caller.run(source) == []

@@ -33,6 +33,7 @@ from meshwit.workspace.ahead.manifest import (
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.entries import StoredContent
 
+STARTS_AT_HOME: Final = "the job starts only while this device is on"
 FIRST_RUN_S: Final = 10.0
 SOFTWARE_S: Final = 300.0
 """How long a command waits for a first run, and for its programs to be sent. They follow in any case."""
@@ -71,7 +72,7 @@ def add_folder(
 
     unsent = ""
     if why_home:
-        say(sanitize(f"the job starts only while this device is on: {why_home}"))
+        say(sanitize(f"{STARTS_AT_HOME}: {why_home}"))
     else:
         has_standby = has_own_standby(peer)
         room = find_room(store.folder, has_standby=has_standby)

@@ -197,9 +197,11 @@ class RecordedJob:
             (self.state_folder / _FETCHED_FILE).touch()
             self.confirm()
 
-    def confirm(self, problem: str = "") -> None:
+    def confirm(self, problem: str = "", *, is_for_values: bool = False) -> None:
         """Report that all results which were read have arrived, if the job has ended; or else a problem."""
         if self.state is not None or problem:
             sync_all_groups()  # the receipt lets other devices delete their copies
-            receipt = DeliveryReceipt(self._cursor.epoch, problem.encode(errors="replace").decode()[:400])
+            receipt = DeliveryReceipt(
+                self._cursor.epoch, problem.encode(errors="replace").decode()[:400], is_for_values
+            )
             self.peer.call(f"jobs/{self.id}/delivered", object, msgspec.to_builtins(receipt))

@@ -366,6 +366,8 @@ def map(
     initializer: Callable[..., object] | None = None,
     initargs: tuple[Any, ...] = (),
     keep_results: bool = False,
+    inputs: Iterable[str | os.PathLike[str]] = (),
+    live: Iterable[str | os.PathLike[str]] = (),
     **options: Any,
 ) -> Iterator[Any] | MapJob:
     """The results of a function or activity over items, in order, computed on the mesh on demand.
@@ -382,6 +384,8 @@ def map(
         progress: show finished calls and time left, in terminals and notebooks.
         initializer: called with `initargs` once per process, before its first call.
         keep_results: a named map keeps its finished results even if its code or files have changed.
+        inputs: files, folders and patterns that a detached or scheduled map takes along, besides those of its items.
+        live: the paths of logs and checkpoints, as for `Executor`.
         options: the job options, except `every` and borrowing.
 
     Returns:
@@ -400,11 +404,12 @@ def map(
         if here:
             raise ValueError("a stored map needs the peer of this device: leave out `here`")
         prepare = None if initializer is None else (initializer, tuple(initargs))
-        settings = map_submission.MapSettings(prepare, progress, keep_results)
+        live_paths = resolve_live_paths(check_live_paths(live), Path())
+        settings = map_submission.MapSettings(prepare, progress, keep_results, inputs, live_paths)
         return named_maps.start_map(
             fn, iterables, name, read_job_options("map", options | {"timeout": timeout}), settings
         )
-    executor = Executor(here=here, initializer=initializer, initargs=initargs)
+    executor = Executor(here=here, initializer=initializer, initargs=initargs, live=live)
     if initializer is None:  # its effects must not reach other maps
         executor._reuse_processes()
     executor.on_demand = True  # unconsumed results are not computed

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import pickle
 import time
 from functools import partial
@@ -11,23 +12,38 @@ from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.client import console
+from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedItem, RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.executor.map_results import MapResults, has_succeeded
+from meshwit.client.executor.map_results import MapResults, has_succeeded, read_trace
 from meshwit.client.executor.map_reuse import list_own_maps
 from meshwit.model.display_text import count_text, one_line, sanitize
 from meshwit.outcome import JobState
 from meshwit.pycall.pickling.function_globals import DeferredCall
+from meshwit.workspace.paths import display_path
 
 FAILURES_SHOWN: Final = 10
 
 
 def deliver(job: RecordedJob, out: Path | None) -> None:
+    """Write the files of a map's calls, if its folder was sent ahead."""
+    if job.terms.manifest is None:
+        return
+    deliver_folder(job, out)
+    if out is not None:
+        traces = map(read_trace, filter(has_succeeded, _read(job).items.values()))
+        written = {path for trace in traces for path in trace.written if not os.path.isabs(path)}
+        if missing := [path for path in written if not os.path.lexists(out / os.fsdecode(path))]:
+            files = f"{count_text(len(missing), 'file')}, such as {display_path(min(missing))}"
+            console.say(f"only the submitter has what was written in place or in an earlier run: {files}")
+
+
+def save_values(job: RecordedJob, out: Path) -> None:
     """Write a map's values as one pickle, without loading any: a list, or a dict by position if some are missing."""
     results = _read(job)
     values = {number: item for number, item in sorted(results.items.items()) if has_succeeded(item)}
     is_complete = len(values) == len(results.details.calls)
-    if out is None or not (values or is_complete):
+    if not (values or is_complete):
         return
     out.mkdir(parents=True, exist_ok=True)
     file = out / f"map-{job.id}{'' if is_complete else '-partial'}.pickle"
@@ -36,7 +52,7 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
         pickle.dump(list(enclosed.values()) if is_complete else enclosed, target, 5)
     file.with_suffix(".part").replace(file)
     if is_complete:
-        job.confirm()
+        results.confirm()
     console.say(f"wrote {file}")
 
 
@@ -47,6 +63,8 @@ def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
     items = sorted(results.items.items())
     errors = {number: item.error or "it raised an exception" for number, item in items if not has_succeeded(item)}
     values = {number: _load(results, number) for number, _ in items if number not in errors}
+    for note in list_notes(job):
+        console.say(sanitize(note))
     if as_json:
         state = job.state.value if job.state else "running"
         listed = [_to_json(values.get(number)) for number in range(total)]

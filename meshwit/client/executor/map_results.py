@@ -7,8 +7,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from meshwit.client.console import log_warning
+from meshwit.client.delivery.folder_delivery import list_notes
+from meshwit.client.delivery.kinds import deliver_home
 from meshwit.client.delivery.recorded_job import RecordedItem, RecordedJob
+from meshwit.client.errors import CommandError
 from meshwit.client.task_errors import TaskError, exception_of
+from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import JobOptions
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
@@ -16,6 +21,7 @@ from meshwit.peer.delivery.stored_callers import StoredCaller
 from meshwit.pycall.call_inputs import CallTrace, InputChains
 from meshwit.pycall.pickling.call_pickles import loaded
 from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
+from meshwit.workspace.file_view.availability import MAP_FILES
 
 
 class MapDetails(StoredCaller, frozen=True):
@@ -88,6 +94,27 @@ class MapResults:
                 self.items.pop(item.number, None)
         self.job.error = self.job.error.replace("`Python.CallStored`", "the function")
         return new
+
+    def confirm(self) -> None:
+        """Let the values expire, if the map has ended. Its files stay until they are delivered."""
+        if self.job.terms.manifest is None:
+            self.job.confirm()
+        elif MAP_FILES in self.job.peer.mesh().me.capabilities:  # an older peer would give up the files too
+            self.job.confirm(is_for_values=True)
+
+    def await_files(self) -> None:
+        """On the submitter's device, wait until the folder has the files of a map that has ended."""
+        job = self.job
+        if not (self.has_ended and job.is_home and job.terms.manifest):
+            return
+        try:
+            if job.is_undelivered():
+                deliver_home(RecordedJob(job.peer, job.id))
+            notes = list_notes(job)
+        except (CommandError, OSError, PeerError) as reason:  # the values are of use all the same
+            notes = [f"the files of the map have not arrived: {reason}"]
+        for note in notes:
+            log_warning(sanitize(note))
 
     def load_all(self) -> MapItems:
         """Return the outcomes as of the last `update`."""

@@ -6,6 +6,7 @@ import contextlib
 import os
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -42,7 +43,10 @@ class EarlierMap:
         self._check = InputCheck(results.details.chains, self._is_unchanged)
         self._changed_parts = _list_changed_parts(results.details, submission)
         self._outdated = set(results.details.outdated)
-        self._is_current = self.accepts(results.update()) and not self._outdated
+        finished = results.update()
+        if is_latest:
+            results.await_files()
+        self._is_current = self.accepts(finished) and not self._outdated
 
     def accepts(self, new: Iterable[RecordedItem]) -> bool:
         """Whether these further results are those that the submission would get."""
@@ -97,7 +101,7 @@ class EarlierMap:
                 if not results.has_ended:
                     peer.cancel_job(results.job.id)
                     results.update()
-            results.job.confirm()
+            results.confirm()
         values = {number: item.value for number, item in reused.items()}
         outdated = [number for number, item in reused.items() if item.number in stale]
         return submission.start(peer, values, self._check.chains if reused else {}, outdated)
@@ -161,24 +165,26 @@ def list_own_maps(peer: ControlClient, name: str) -> list[JobView]:
 def find_earlier_map(peer: ControlClient, submission: MapSubmission) -> EarlierMap | None:
     """Return the recent map of the same name that has the most to offer.
 
-    That is the latest one with the same code, or else the latest of all. On the user's word any result will do, so it
-    is then the one with the most results: the user may have interrupted a run that began to compute them again.
+    That is the latest one with the same code, or else the latest with results. On the user's word any result will do,
+    so it is then the one with the most: the user may have interrupted a run that began to compute them again.
     """
     best: EarlierMap | None = None
     for position, view in enumerate(list_own_maps(peer, submission.name)[:EARLIER_MAX]):
         with contextlib.suppress(PeerError):
             if view.state == "scheduled":
                 continue
-            earlier = EarlierMap(
-                MapResults(RecordedJob(peer, view.id)), submission, is_latest=position == 0, started=view.started
-            )
+            results = MapResults(RecordedJob(peer, view.id))
+            read = partial(EarlierMap, results, submission, is_latest=position == 0, started=view.started)
             if submission.settings.keep_results:
-                best = max(best or earlier, earlier, key=EarlierMap.count_finished)
-            elif earlier.has_same_code:
-                return earlier
-            best = best or earlier
-            if view.undelivered and not earlier.results.details.options.is_unattended:
-                earlier.results.job.confirm()  # its caller has moved on, so it may expire
+                best = max(filter(None, (best, read())), key=EarlierMap.count_finished)
+                continue
+            if not _list_changed_parts(results.details, submission):
+                return read()
+            if best is None and view.done:
+                best = read()
+            if view.undelivered and not results.details.options.is_unattended:  # its caller has moved on
+                results.update()
+                results.confirm()
     return best
 
 

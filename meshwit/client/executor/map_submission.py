@@ -24,6 +24,7 @@ from meshwit.client.delivery.package_sending import store_packages
 from meshwit.client.delivery.sending_ahead import store_details
 from meshwit.client.executor.call_streams import SAME_PYTHON, store_large_fields
 from meshwit.client.executor.map_results import MapDetails
+from meshwit.client.executor.map_sending import add_map_folder, expand_inputs
 from meshwit.client.file_view_offer import offer_python
 from meshwit.client.jobs.job_placement import JobRequest, detach_on_mesh
 from meshwit.client.jobs.option_keywords import pin_home
@@ -33,6 +34,7 @@ from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, THIS_PYTHON
 from meshwit.environments.inventory import inventory_of
 from meshwit.files.blob_store import BlobStore, user_folder
+from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.runtime.command_dependencies import Retracer
 from meshwit.lang.runtime.commands import StepCommand
 from meshwit.model.delivery import DeliveryTerms, JobKind
@@ -42,19 +44,20 @@ from meshwit.peer.delivery.stored_callers import ReusedResults
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.protocol.stream_needs import parse_needs
 from meshwit.pycall.call_inputs import InputChains
+from meshwit.pycall.caller_state.loaded_files import pack_loaded_files
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
 from meshwit.pycall.caller_state.state_capture import capture_context, own_module_names
 from meshwit.pycall.folder_queries import locate
 from meshwit.pycall.function_calls import INLINE_BYTES_MAX, PackedFunction, dumps_with_files, pack_call, pack_function
-from meshwit.pycall.named_paths import find_function_paths, find_paths, list_spellings
+from meshwit.pycall.named_paths import find_function_paths, find_paths, is_input, list_spellings
 from meshwit.pycall.pickling.call_pickles import with_short_head
 from meshwit.pycall.pickling.fingerprints import describe_sent_classes, fingerprint_value
 from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling.used_names import imported_packages, names_in
 from meshwit.pycall.pickling_errors import annotate_pickling_error
-from meshwit.workspace.file_view.availability import MAP_FILES
+from meshwit.workspace.file_view.availability import MAP_FILES, require_live_paths
 from meshwit.workspace.path_stamps import hash_content, stamp_code
 
 CALLS_MAX: Final = 1_000_000
@@ -80,6 +83,8 @@ class MapSettings(NamedTuple):
     initializer: tuple[Callable[..., object], tuple[Any, ...]] | None = None
     progress: bool = False
     keep_results: bool = False
+    inputs: Iterable[str | os.PathLike[str]] = ()
+    live_paths: tuple[bytes, ...] = ()
 
 
 class MapSubmission:
@@ -112,6 +117,9 @@ class MapSubmission:
         self._code = code if isinstance(code, Blob) else self._store.put(code)
         initializer, initargs = settings.initializer or (None, ())
         shared = [*find_function_paths(function), *find_function_paths(initializer), *find_paths(initargs)]
+        # A string in the code may match a folder by chance, which could cost gigabytes.
+        self._inputs = {*expand_inputs(settings.inputs), *filter(os.path.isfile, shared)}
+        self._mentioned = set(shared)
         self._shared_names = {name for path in shared for name in list_spellings(path, self.folder)}
         for arguments in inputs:
             if len(self.calls) >= CALLS_MAX:
@@ -138,7 +146,8 @@ class MapSubmission:
         head, buffers = with_short_head(head, buffers, limit)
         parts = [self._store.put(buffer) if buffer.nbytes > limit else bytes(buffer) for buffer in buffers]
         self._inline_bytes += len(head) + sum(len(part) for part in parts if isinstance(part, bytes))
-        paths = find_paths(arguments)
+        self._mentioned.update(mentioned := find_paths(arguments))
+        self._inputs.update(paths := list(filter(is_input, mentioned)))
         # A file that the function names too may be loaded once for all calls, so it is no item's own.
         names = {name for path in paths for name in list_spellings(path, self.folder)} - self._shared_names
         self._items.append((label, head, parts, self._code, b"\0".join(sorted(names))))
@@ -167,6 +176,7 @@ class MapSubmission:
             temporary_identity=locate(tempfile.gettempdir()).identity,
             source_packages=source_packages(),
             traces_inputs=True,
+            live_paths=self.settings.live_paths,
             main_file=os.fsencode(main_file and os.path.realpath(main_file)),
         )
         loaded = {name: _stamp_module(name, data) for name, data in files.items() if _module_name(name) in sys.modules}
@@ -195,20 +205,27 @@ class MapSubmission:
             chains, outdated: see `MapDetails`.
         """
         program, options = session.compile(_SCRIPT, self.name), self.options
+        me = peer.mesh().me
         uses_gpu = bool((needs := parse_needs(options)) and needs.resources.gpu_count)
         view = offer_python(options.requires, peer.peers(), self._python, uses_gpu=uses_gpu)
-        view = view if MAP_FILES in peer.mesh().me.capabilities else None
+        view = view if MAP_FILES in me.capabilities else None
         view_arch = view.terms.arch if view and not options.is_unattended else ""
         packages = store_packages(peer, self._store, self._python, self._imports, view_arch)
-        results = []
-        if reused:
-            requests = Retracer(program, _JOB, [self._items[:1]]).requests()
-            path = next(request.path for request in requests if isinstance(request, StepCommand))
-            header, buffers, blobs = Codec([self._store.wire_type()]).encode_with_blobs(list(reused.values()))
-            encoded = ReusedResults(path, list(reused), bytes(header), list(map(bytes, buffers)))
-            results = [store_details(encoded), *blobs]
+        results = self._store_reused(program, reused) if reused else []
+        inputs = [*self._program.modules, *self._program.stored.values(), *packages, *results]
+        terms = DeliveryTerms(JobKind.MAP, inputs=inputs, is_private=True)
+        requires, files = options.requires, None
+        if self.settings.live_paths:
+            for_live = require_live_paths(view.terms if view else None, me.capabilities)
+            requires = f"({requires}) and ({for_live})" if requires else for_live
+            terms = msgspec.structs.replace(terms, obstacle="its live files need this device")
+        else:
+            terms, files = add_map_folder(terms, self._inputs, self._mentioned, options, peer)
         details = MapDetails(
-            program=msgspec.structs.replace(self._program, view=view),
+            files=files,
+            program=msgspec.structs.replace(
+                self._program, view=view, loaded_files=pack_loaded_files() if view else b""
+            ),
             packages=packages[0][0],
             reused=results[0][0] if results else "",
             function=self.function,
@@ -221,14 +238,20 @@ class MapSubmission:
             globals=self.globals,
             outdated=list(outdated),
         )
-        inputs = [*self._program.modules, *self._program.stored.values(), *packages, *results]
-        terms = DeliveryTerms(JobKind.MAP, details=store_details(details), inputs=inputs, is_private=True)
-        requires = pin_home(self.options.requires, peer.mesh().me.name)
+        terms = msgspec.structs.replace(terms, details=store_details(details))
+        requires = pin_home(requires, me.name)
         queue = msgspec.structs.replace(self.options, requires=requires, title=self.options.title or self.name)
         fields = {"queue": queue, "delivery": terms, "keep_s": KEEP_S, "roots": [Path(self.folder)]}
         if (job := detach_on_mesh(JobRequest(program, program.jobs[_JOB], [self._items], options=fields))) is None:
             raise no_peer_error()
         return job
+
+    def _store_reused(self, program: CompiledScript, reused: Mapping[int, Any]) -> list[tuple[str, int]]:
+        """Return the blob of the `ReusedResults`, and then those to which their values refer."""
+        requests = Retracer(program, _JOB, [self._items[:1]]).requests()
+        path = next(request.path for request in requests if isinstance(request, StepCommand))
+        header, buffers, blobs = Codec([self._store.wire_type()]).encode_with_blobs(list(reused.values()))
+        return [store_details(ReusedResults(path, list(reused), bytes(header), list(map(bytes, buffers)))), *blobs]
 
 
 def _fingerprint_globals(function: Callable[..., Any]) -> dict[str, bytes]:

@@ -13,10 +13,11 @@ from meshwit import events
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedJob
-from meshwit.client.delivery.sending_ahead import await_standby, can_deliver
+from meshwit.client.delivery.sending_ahead import can_deliver
 from meshwit.client.executor import task_output
 from meshwit.client.executor.map_results import MapItems, MapResults, has_succeeded
 from meshwit.client.executor.map_reuse import EarlierMap, find_earlier_map, list_own_maps
+from meshwit.client.executor.map_sending import await_protection
 from meshwit.client.executor.map_submission import MapSettings, MapSubmission
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.client.jobs.detached_job import DetachedJob
@@ -105,7 +106,7 @@ def start_map(
         job, earlier = earlier.replace(peer) if earlier else submission.start(peer, {}, {}), None
     if not options.is_unattended:
         return _MapReader(peer, job, earlier, progress=settings.progress).read_in_order()
-    await_standby(peer, job, log_warning)
+    await_protection(peer, job, is_scheduled=options.is_scheduled)
     return MapJob(job)
 
 
@@ -141,10 +142,10 @@ class _MapReader:
         finally:
             self._end_progress()
         if not all(map(has_succeeded, results.items.values())):  # the exception is its result
-            results.job.confirm()
+            results.confirm()
         load = self._load_outcome if return_exceptions else self._load
         values = [load(results, number) for number in range(len(results.details.calls))]
-        results.job.confirm()
+        results.confirm()
         return values
 
     def read_in_order(self) -> Iterator[Any]:
@@ -165,7 +166,7 @@ class _MapReader:
             self._end_progress()
         if printer.is_alive():
             printer.join(LAST_OUTPUT_S)
-        results.job.confirm()
+        results.confirm()
         if count:
             yield self._load(results, count - 1)
 
@@ -187,6 +188,8 @@ class _MapReader:
                 log_warning(sanitize(f"the map is waiting: {self._reported}"))
             if number not in results.items and not results.has_ended:
                 self._pause()
+        if number is None:
+            results.await_files()
         return results
 
     def _show_progress(self, results: MapResults) -> None:

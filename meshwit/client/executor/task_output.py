@@ -77,5 +77,10 @@ def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> No
     if stream is None or not text:  # None in a program without a console
         return
     with progress_line.hide_progress():
-        stream.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
+        stream.write("".join(f"{mark}{line}\n" for line in _list_visible_lines(text)))
         stream.flush()
+
+
+def _list_visible_lines(text: str) -> list[str]:
+    """A progress bar redraws its line after a carriage return, so only its last state is shown."""
+    return [line.rstrip("\r").rpartition("\r")[2] for line in text.removesuffix("\n").split("\n")]

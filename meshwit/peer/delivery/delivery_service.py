@@ -14,7 +14,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -67,6 +67,8 @@ POSTED_S: Final = 366 * 86_400.0
 RECEIPT_KEPT_S: Final = 31 * 86_400.0
 """A submitter that does not store a job keeps its terms this long after delivery, in case it is resumed."""
 INLINE_BYTES_MAX: Final = 1024 * 1024
+_VALUES: Final = ":values"
+"""Ends the topic for the values of a map with a folder, which are fetched independently of its files."""
 _TERMS_FILE, _RECEIPT_FILE = "terms.msgpack", "receipt.msgpack"
 
 
@@ -103,6 +105,7 @@ class DeliveryService:
         self.private = PrivatePartStore(engine, profile)
         self.sending = InputSending(engine, self.private)
         self.feed = RecordFeed(engine)
+        self.find_map_obstacle: Callable[[JobSpec, Sequence[PeerId]], Awaitable[Obstacle]] | None = None
         self.held = HeldJobs(engine)
         self.folders = engine.replicated.folders = JobFolders(engine, self)
         self._engine, self._bulletin, self._home, self._profile = engine, bulletin, home, profile
@@ -175,6 +178,8 @@ class DeliveryService:
             return Obstacle("no other device meets its requirements")
         if (terms := spec.delivery) is None or not standbys:
             return Obstacle()
+        if terms.kind == JobKind.MAP and self.find_map_obstacle and not terms.obstacle:
+            return await self.find_map_obstacle(spec, standbys)
         if self.folders.is_stale(spec.id):
             return Obstacle("a program has worked in the folder itself")
         missing = await self.sending.list_missing(spec.id, terms, standbys)
@@ -211,6 +216,9 @@ class DeliveryService:
 
     def confirm(self, job: str, receipt: DeliveryReceipt) -> None:
         """Note that the results of a job have arrived, which lets them expire; or why they have not."""
+        if receipt.is_for_values:
+            self._post(f"delivered:{job}{_VALUES}", receipt.epoch)
+            return
         if (pending := self._pending.get(job)) is not None:
             pending.problem = one_line(receipt.problem, 400)
         if not receipt.problem and receipt.epoch > self._find_delivered_epoch(job, self._engine.me):
@@ -332,6 +340,9 @@ class DeliveryService:
         if (spec.delivery and spec.delivery.may_expire) or self._engine.mesh.policy.is_expelled(spec.submitter):
             return True
         term = self._replication.term(spec.id)
+        has_values = spec.has_folder and spec.ticket.kind == JobKind.MAP
+        if term and has_values and self._find_posted_epoch(spec.id + _VALUES, spec.submitter) < term.epoch:
+            return False
         return term is None or self._find_delivered_epoch(spec.id, spec.submitter) >= term.epoch
 
     def _find_delivered_epoch(self, job: str, submitter: PeerId) -> int:

@@ -11,7 +11,7 @@ import contextlib
 import logging
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -120,6 +120,8 @@ class JobFolders:
         assert engine.replicated is not None
         self._engine, self._deliveries, self._store = engine, deliveries, engine.blobs
         self._replication = engine.replicated.replication
+        self.on_open: list[Callable[[RunningJob, JobSpec], None]] = []
+        """Each is called when the folder of a job is ready."""
         self._open: dict[str, _OpenFolder] = {}
         self._has_views = engine.capabilities.get(FILE_VIEW) is True
 
@@ -223,6 +225,8 @@ class JobFolders:
     def _adopt(self, running: RunningJob, spec: JobSpec, opened: _OpenFolder) -> None:
         self._open[spec.id] = opened
         running.folder_setup, running.roots = opened.setup, (opened.setup.folder,)
+        for prepare in self.on_open:
+            prepare(running, spec)
         base = next((change_set.base for change_set in reversed(opened.unrecorded) if change_set.base), None)
         if opened.setup.trace is not None and base is not None:
             programs = spec.delivery.programs if spec.delivery else None

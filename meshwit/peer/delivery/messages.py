@@ -72,10 +72,15 @@ class DeliveryView(msgspec.Struct, frozen=True):
 
 
 class DeliveryReceipt(msgspec.Struct, frozen=True):
-    """All results of the leader with this epoch have arrived; or, with a `problem`, why they have not."""
+    """All results of the leader with this epoch have arrived; or, with a `problem`, why they have not.
+
+    Attributes:
+        is_for_values: it covers only the values of a map, and not the files that its calls have written.
+    """
 
     epoch: int = 0
     problem: str = ""
+    is_for_values: bool = False
 
 
 class SendingView(msgspec.Struct, frozen=True):

@@ -17,18 +17,34 @@ class ReusedResults(msgspec.Struct, frozen=True):
     buffers: list[bytes]
 
 
-class StoredCaller(msgspec.Struct, frozen=True):
+class SentFiles(msgspec.Struct, frozen=True):
+    """What a map's submitter knows about the files that it has sent ahead.
+
+    Attributes:
+        outside: a path that the map names, and that is absolute or outside its folder; may be empty.
+        omitted: examples of what did not fit into the manifest, by their extensions.
+        runs_at_home: the submitter's device meets its requirement.
+    """
+
+    outside: bytes = b""
+    omitted: dict[bytes, bytes] = {}
+    runs_at_home: bool = True
+
+
+class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
     """The part of a map's `DeliveryTerms.details` that its leaders read.
 
     Attributes:
         program: without its variables and keys.
         packages: the hash of its `sent_packages`.
         reused: the hash of its `ReusedResults`; may be empty.
+        files: None unless its folder was sent ahead.
     """
 
     program: CallerContext
     packages: str
     reused: str
+    files: SentFiles | None = None
 
 
 class PackageSurvey(msgspec.Struct, frozen=True):

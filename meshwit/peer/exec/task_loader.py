@@ -39,6 +39,7 @@ from meshwit.plugins.packages import ControllerPackage, are_compatible, first_pa
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.call_loading import CallLoading
+from meshwit.pycall.worker.breakpoints import explain_breakpoint
 from meshwit.pycall.worker.caller_settings import CallerSettings
 from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
@@ -126,9 +127,10 @@ class WorkerEnvironment(Codec):
             self._multiprocessing = TaskMultiprocessing(calling.get("authkey", b""), self.foreign_files)
         if not self._tenant:  # settings and the initializer may import libraries
             THREADS.limit_fixed_pools(cores)
+            sys.breakpointhook = explain_breakpoint
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))
         if self.inputs is not None:
-            self.inputs.start(calling.get("sources", {}), os.fsdecode(calling.get("main_file", b"")))
+            self.inputs.start(calling)
         self._settings.take(calling)
         self.import_effects.take(calling.get("imports", ()))
         if calling["initializer"] and not self._tenant:
@@ -388,7 +390,9 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     if calling is not None and calling.get("imports"):
         function = _workshop.import_effects.before(function)
     if _workshop.inputs is not None and calling is not None and ViewedCalls.current is None:
-        function = _workshop.inputs.traced(function, is_caller_absent=not calling["serves_folder"])
+        function = _workshop.inputs.traced(
+            function, is_caller_absent=not calling["serves_folder"] or calling["is_away"]
+        )
     if _workshop.foreign_files is not None and calling is not None:
         function = _workshop.foreign_files.checked(PACKAGE_WATCH.checked(function), access)
     if ViewedCalls.current is not None:

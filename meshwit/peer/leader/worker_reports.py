@@ -7,8 +7,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias, assert_never
 
+from meshwit import events
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
+from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.outcome import TaskFault
@@ -129,6 +131,9 @@ class WorkerReports:
             case SlotsGranted(step=step, slots=slots, note=note):
                 if note and isinstance(leader, StreamLeader):
                     self._perform(job, leader.noted(peer, note, now))
+                elif note and job.calling is not None:
+                    text, name = f"{one_line(note, 300)}\n", leader.names.get(peer, "")
+                    job.publish(events.Printed("", None, -1, text, name, stderr=True, at=leader.elapsed(now)))
                 self._perform(job, leader.granted(step, peer, max(0, slots), now))
             case ItemsReturned(step=step, items=items):
                 if items.sane:

@@ -160,8 +160,9 @@ class StepAdmission:
             fields["variables"], calling = shared.environment, None  # any worker process can start a program
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
+            is_local = own and not calling.is_away
             fields["calling"] = _describe_calling(
-                calling if own else calling.for_other_devices(same_person=Permission.SHARE_ENVIRONMENT in granted)
+                calling if is_local else calling.for_other_devices(same_person=Permission.SHARE_ENVIRONMENT in granted)
             )
             return TaskSetup(fields, activity, calling.tenant, calling.tasks_max, is_sandboxed, runs_code)
         if own and opened.job in self._caller_environment:
@@ -184,7 +185,8 @@ class StepAdmission:
         """The fields for a process that has the caller's files and software, and these variables."""
         assert opened.calling is not None and opened.calling.view is not None
         calling = _describe_calling(msgspec.structs.replace(opened.calling, environment=variables))
-        return setup.fields | {"calling": calling, "view_step": (opened.calling.view.folder, opened.job)}
+        # The roots of a job that this device has taken over are not among the caller's files.
+        return setup.fields | {"calling": calling, "roots": [], "view_step": (opened.calling.view.folder, opened.job)}
 
     def make_borrowed(
         self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]

@@ -443,7 +443,8 @@ class WorkerService:
             if reason := self._refusal(effect.leader, opened) or self.host.slot_grants.why_unrunnable(opened):
                 raise StepRefusedError(reason)
             setup = self.admission.make(opened, effect.buffers, own=own, same_person=same_person)
-            if same_person and not own and setup.tenant and opened.calling and opened.calling.serves_folder:
+            is_remote = not own or bool(opened.calling and opened.calling.is_away)
+            if same_person and is_remote and setup.tenant and opened.calling and opened.calling.serves_folder:
                 setup.fields["folder_access"] = self.folder_access(effect.number)
             may_view = setup.runs_program and (own or same_person) and self.capabilities.get(FILE_VIEW) is True
             if may_view and (access := self.view_access(effect.number, effect.leader)):
@@ -501,7 +502,7 @@ class WorkerService:
         assert calling and calling.view and access
         is_home = step.leader == self._me and not calling.is_away
         paths = _device_paths.list_device_paths(calling.view.user, is_home=is_home)
-        variables = calling.environment if is_home else calling.environment | select_own(os.environ)
+        variables = calling.environment if is_home else calling.in_view().environment | select_own(os.environ)
         viewed = ViewedPython(
             device=step.leader,
             caller=calling.view,
@@ -515,13 +516,14 @@ class WorkerService:
             is_home=is_home,
             traces_inputs=calling.traces_inputs,
             trace=calling.trace if is_home else b"",
+            report=calling.report if is_home else b"",
         )
         shape = viewed.access, viewed.local_paths, viewed.live_paths, viewed.is_training
         self._count_exactly(step.number)
         if UNGUARDED in self.capabilities and not (viewed.is_training or is_home):
             self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)
         may_leave = is_home or not calling.view.terms.is_required
-        self._views.open(step.number, leave if may_leave else None, is_last_resort=step.leader == self._me)
+        self._views.open(step.number, leave if may_leave else None, is_last_resort=is_home or calling.is_away)
         prepare(
             self.admission.move_into_view(setup, opened, paths.add_drivers(variables)),
             partial(WorkerPool, 1, viewed=viewed, **self._pool_options),

@@ -25,7 +25,7 @@ from meshwit.programs.messages import RunOutcome, RunReply, RunRequest, pack, un
 from meshwit.programs.recorded_commands import CommandPlan, unpack_input
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun, Settlement, list_run_warnings
-from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
+from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, drop_tool_state
 from meshwit.workspace.ahead.change_sets import ChangeSet, RecordedRun
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED, FolderSetup
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord
@@ -34,7 +34,6 @@ from meshwit.workspace.entries import Entries, EntryKind, StoredContent
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import Dependence
-from meshwit.workspace.paths import parents
 
 TRACED_RUNS: Final = 4
 """Of those on the submitter's device. What later ones use is mostly their own data."""
@@ -193,15 +192,10 @@ class RecordedRuns(StepRuns):
         warnings = [(warning.code, warning.message) for warning in list_run_warnings(reply)]
 
         def note(made: Entries, conflicts: list[str], tool_state: Set[bytes]) -> None:
-            # Tool state stays with the leader. Other leaders can do without it, and a delivery must not conflict on it.
-            above_data = {parent for path in made.keys() - tool_state for parent in parents(path)}
-            made = {path: change for path, change in made.items() if path not in tool_state or path in above_data}
+            made = drop_tool_state(made, tool_state)
             made = self._folder.restore(made) if isinstance(self._folder, AwayFolder) else made
-            changes.update({path: log.keep_change(change) for path, change in made.items()})
-            extended = (path for path, change in made.items() if change.kind is EntryKind.APPENDED)
-            of_others.update(
-                path for path in extended if (log.folder / os.fsdecode(path)).exists() and not log.has_written(path)
-            )
+            changes.update(log.keep_changes(made))
+            of_others.update(log.list_foreign_appends(made))
             warnings.extend(("file-conflict", conflict) for conflict in conflicts)
 
         def write() -> None:

@@ -30,8 +30,9 @@ from meshwit.pycall.named_paths import PATH_CHARS_MAX
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.call_reports import CallReports
 from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, USES, ForeignFileError, ForeignFiles, asks_for_itself
-from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_ctypes_use
+from meshwit.pycall.worker.opaque_code import ExtensionScan, is_device_probe, is_opaque_ctypes_use, is_skipped_variable
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
@@ -65,7 +66,8 @@ class InputWatch:
         self._modules = str(scratch / MODULES)
         self._folder = ""
         self._ledger, self._view = InputLedger(uuid.uuid4().hex[:16]), ViewedCalls.current
-        self._is_active = self._has_called = False
+        self._is_active = self._has_called = self._is_served = False
+        self._reports: CallReports | None = None
         self._busy: set[int] = set()
         self._sources: Mapping[str, bytes] = {}
         self._executed: set[str] = set()
@@ -79,17 +81,18 @@ class InputWatch:
         self._extensions = ExtensionScan()
         _audit_status_calls()
 
-    def start(self, sources: Mapping[str, bytes], main_file: str) -> None:
-        """Begin in the caller's folder, or its copy. What modules read from now on counts for the first call.
+    def start(self, calling: Mapping[str, Any]) -> None:
+        """Begin in the caller's folder, or its copy. What modules read from now on counts for all calls.
 
         Args:
-            sources: the code that is loaded for these modules, whatever their files hold by then.
-            main_file: see `CallerContext`.
+            calling: the fields of the `CallerContext`.
         """
-        self._sources = sources
-        self._code_files.add(main_file)
+        self._sources, self._is_served = calling["sources"], calling["serves_folder"]
         if self._folder:
             return
+        self._code_files.add(os.fsdecode(calling["main_file"]))
+        if calling["folder"] and calling["report"]:
+            self._reports = CallReports(calling["report"], lambda: self._is_active)
         self._folder, self._is_active = os.path.join(os.getcwd(), ""), True
         if ForeignFiles.current is None and self._view is None:
             native_files.install()
@@ -98,12 +101,12 @@ class InputWatch:
         lookup, iterate = environ.__getitem__, environ.__iter__
 
         def read_variable(variables: object, name: str | bytes) -> Any:
-            if self._is_active and not describes_session(os.fsdecode(name)):
+            if self._is_active and not (describes_session(os.fsdecode(name)) or is_skipped_variable(os.fsdecode(name))):
                 self._read[InputKind.VARIABLE, os.fsdecode(name)] = ABSENT
             return lookup(variables, name)
 
         def list_variables(variables: object) -> Any:
-            if self._is_active:
+            if self._is_active and not is_skipped_variable(""):
                 self._read[InputKind.VARIABLE, ""] = ABSENT
             return iterate(variables)
 
@@ -122,7 +125,7 @@ class InputWatch:
         def call(item: Any) -> Any:
             named = item[-1].split(b"\0") if item[-1] else []
             if is_caller_absent:
-                _require_files(named)
+                _require_files(named, is_served=self._is_served)
             self._is_active, self._written, self._mentioned = True, set(), set()
             try:
                 outcome = function(item)
@@ -151,6 +154,8 @@ class InputWatch:
                 self._view.stamps = b""
                 inputs.update(self._select_viewed(stamps))
                 outputs += [self._describe(kind, os.fsdecode(path), stamp) for kind, path, stamp in stamps.outputs]
+            if self._reports is not None:
+                self._reports.end_call(inputs)
         self._examined = set()
         self._ledger.add_call(named, inputs)
         return outputs
@@ -200,6 +205,8 @@ class InputWatch:
             return
         if ForeignFiles.current is not None and ForeignFiles.current.is_busy:
             return
+        if event in PROGRAM_EVENTS and is_device_probe():
+            return
         if event in _CTYPES:
             if self._view is None and is_opaque_ctypes_use():
                 self._read[InputKind.UNKNOWN, "ctypes"] = ABSENT
@@ -207,6 +214,8 @@ class InputWatch:
             with self._unobserved():
                 if event == CALL_BEGINS and not self._has_called:
                     self._share_early_reads()
+                if self._reports is not None:
+                    self._reports.note_event(event, arguments, self._resolve)
                 if self._view is None or not self._leave_to_view(event, arguments):
                     self._observe(event, arguments)
 
@@ -312,9 +321,11 @@ class InputWatch:
             self._busy.discard(threading.get_ident())
 
 
-def _require_files(named: list[bytes]) -> None:
+def _require_files(named: list[bytes], *, is_served: bool) -> None:
     """Fetch the files that an item names, or stop its call. Native code might miss them unnoticed."""
-    if named:
+    for name in named if is_served else ():
+        os.path.exists(os.fsdecode(name))
+    if named and not is_served:
         raise ForeignFileError(f"{USES} {named[0].decode(errors='replace')}")
 
 

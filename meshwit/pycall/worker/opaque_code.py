@@ -17,7 +17,8 @@ OBSERVABLE: Final = sys.stdlib_module_names | set(_LIBRARIES.split())
 """Packages whose native code only computes, or reads through Python or through `native_files.OPENERS`."""
 _OPAQUE_PARTS: Final = frozenset({"_dbm", "_gdbm", "_tkinter", "pyarrow._fs", "pyarrow._flight"})
 """The exceptions within those packages."""
-_LOADERS: Final = ("ctypes", "numpy.ctypeslib", "torch._ops", "meshwit.pycall.worker")
+_HOOKS: Final = "meshwit.pycall.worker"
+_LOADERS: Final = ("ctypes", "numpy.ctypeslib", "torch._ops", _HOOKS)
 """Modules that load a library for their caller, and the audit hook."""
 
 
@@ -41,10 +42,24 @@ class ExtensionScan:
 
 def is_opaque_ctypes_use() -> bool:
     """Whether the `ctypes` call that is being audited comes from a package that is not observable."""
+    return _find_caller(_LOADERS).partition(".")[0] not in OBSERVABLE
+
+
+def is_device_probe() -> bool:
+    """Whether the program that is being audited is one by which the standard library examines the device."""
+    return _find_caller(("subprocess", _HOOKS)) in ("platform", "ctypes.util")
+
+
+def is_skipped_variable(name: str) -> bool:
+    """Whether a library merely passes over the variable that is being read, while it looks for its own."""
+    return _find_caller(("collections.abc", _HOOKS)) == "numba.core.config" and not name.startswith("NUMBA_")
+
+
+def _find_caller(passed: tuple[str, ...]) -> str:
+    """Return the innermost running module whose name has none of these beginnings; empty if there is none."""
     frame: FrameType | None = sys._getframe()
     while frame is not None:
-        module = str(frame.f_globals.get("__name__"))
-        if not module.startswith(_LOADERS):
-            return module.partition(".")[0] not in OBSERVABLE
+        if not (module := str(frame.f_globals.get("__name__"))).startswith(passed):
+            return module
         frame = frame.f_back
-    return True
+    return ""

@@ -103,6 +103,10 @@ class ViewedCalls:
 
         return call
 
+    def report(self, line: bytes) -> None:
+        """Add to the file `CallerContext.report`, which is outside the view."""
+        self._request("report", line)
+
     def list_read(self) -> list[bytes]:
         """Return the files that this process has read since the end of its last call."""
         return list(self._request("list-read")[1])

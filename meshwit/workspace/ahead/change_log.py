@@ -11,7 +11,7 @@ import shutil
 import struct
 import time
 import zlib
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Set
 from pathlib import Path
 from typing import Final
 
@@ -61,6 +61,18 @@ class LoggedSet(msgspec.Struct, frozen=True, omit_defaults=True):
     is_rejected: bool = False
     notes: list[str] = []
     diverted: dict[bytes, bytes] = {}
+
+
+def begin_busy_period(place: Path) -> Path:
+    """Act as `ChangeLog.begin_busy_period` for the log in this folder. Raises OSError."""
+    (alive := place / f"{_BUSY}{time.time_ns()}").touch()
+    return alive
+
+
+def drop_tool_state(changes: Entries, tool_state: Set[bytes]) -> Entries:
+    """Return the changes to log. Other leaders can do without tool state, and a delivery must not conflict on it."""
+    above_data = {parent for path in changes.keys() - tool_state for parent in parents(path)}
+    return {path: change for path, change in changes.items() if path not in tool_state or path in above_data}
 
 
 class LogReader:
@@ -158,8 +170,7 @@ class ChangeLog:
 
     def begin_busy_period(self) -> Path:
         """Note that processes now write in the folder faster than the log follows. Touch the file while they do."""
-        (alive := self.file.with_name(f"{_BUSY}{time.time_ns()}")).touch()
-        return alive
+        return begin_busy_period(self.file.parent)
 
     def list_busy_periods(self) -> list[range]:
         """The times in which a file that has changed counts as the job's, even if no set says so."""
@@ -183,6 +194,15 @@ class ChangeLog:
         if self._may_omit and not self.has_room():
             return PathEntry(EntryKind.OMITTED, is_file=True)
         return msgspec.structs.replace(change, content=self.keep_content(change.content))
+
+    def keep_changes(self, changes: Entries) -> Entries:
+        """Return the form in which a set holds these changes."""
+        return {path: self.keep_change(change) for path, change in changes.items()}
+
+    def list_foreign_appends(self, changes: Entries) -> list[bytes]:
+        """Before changes are applied: return the files that they extend, and that are not as the job has left them."""
+        extended = (path for path, change in changes.items() if change.kind is EntryKind.APPENDED)
+        return [path for path in extended if (self.folder / os.fsdecode(path)).exists() and not self.has_written(path)]
 
     def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False, withheld: Container[bytes] = ()) -> bytes:
         """Add a set with the present state of paths that were changed in the folder itself, and return its stamp.

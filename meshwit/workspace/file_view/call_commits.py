@@ -12,10 +12,14 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.blob import BlobSource
 from meshwit.system.mounting.file_locks import hold_file_locks
+from meshwit.workspace.ahead.call_changes import CallChanges
+from meshwit.workspace.ahead.relocation import move_changes, move_observations
 from meshwit.workspace.attempt_log import AttemptLog
 from meshwit.workspace.commits.destination import AppliedAttempt, Destination
 from meshwit.workspace.commits.validation import Attempt, Discard, DiscardReason
@@ -31,10 +35,24 @@ LOCK_S: Final = 10.0
 
 
 class CallCommits:
-    """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking."""
+    """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking.
 
-    def __init__(self, folder: bytes, roots: PathRoots, store: BlobSource, job: str, title: str) -> None:
-        self._roots = roots
+    Args:
+        recorded: is given for a map whose folder was sent ahead.
+    """
+
+    def __init__(
+        self,
+        folder: bytes,
+        roots: PathRoots,
+        store: BlobSource,
+        job: str,
+        title: str,
+        recorded: CallChanges | None = None,
+    ) -> None:
+        self._recorded = recorded
+        self._root = recorded.stand_in.root if recorded and recorded.stand_in else b""
+        self._roots = roots.move_below(self._root)
         self._folder, self._log, self._lock = folder, AttemptLog(job), threading.Lock()
         self._destination = Destination(Path(os.fsdecode(folder)), store, job, title)
         self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
@@ -46,6 +64,7 @@ class CallCommits:
             has_home: the caller's device runs calls too. They work in place, so they are not validated against this
                 one, and only the locks that both take keep them apart.
         """
+        query = _move_below(query, self._root) if self._root else query
         query.observations.folder = self._folder
         kinds = PathKinds(self._folder, self._roots, changed=query.changes)
         # A worker process lasts, so it may have looked at a file before the caller changed it and submitted this call.
@@ -65,12 +84,24 @@ class CallCommits:
             outcome: AppliedAttempt | Discard
             if has_home and obstacle:
                 outcome = Discard(DiscardReason.SPECIAL, obstacle)
+            elif self._recorded is not None:
+                outcome = self._recorded.apply(self._destination, attempt, device, None if query.has_raised else item)
             else:
                 outcome = self._destination.apply(attempt, device)
         self._log.add(item, device, attempt, outcome if isinstance(outcome, Discard) else None)
         if isinstance(outcome, Discard):
             is_conflict = outcome.reason is DiscardReason.CONFLICT
             raise ViewFaultError(ViewFaultKind.CHANGED if is_conflict else ViewFaultKind.SPECIAL, outcome.detail)
+
+
+def _move_below(query: CommitChanges, root: bytes) -> CommitChanges:
+    return replace(
+        query,
+        changes=move_changes(query.changes, b"/", root + b"/"),
+        observations=move_observations(query.observations, root),
+        locked=[root + path for path in query.locked],
+        patched=[root + path for path in query.patched],
+    )
 
 
 def _take_locks(query: CommitChanges, kinds: PathKinds, stack: contextlib.ExitStack) -> str:

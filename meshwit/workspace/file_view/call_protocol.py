@@ -11,6 +11,8 @@ from meshwit.workspace.path_stamps import CallInput
 
 CHANNEL_VARIABLE: Final = "MESHWIT_VIEW_CHANNEL"
 """Two descriptors: a socket to the server, and a byte that it sets when the running call needs validation."""
+TRACED_CALLS: Final = 4
+"""What later calls of a process use is mostly their own data, which is sent ahead only if their items name it."""
 
 
 class ViewedPython(msgspec.Struct, frozen=True):
@@ -21,7 +23,7 @@ class ViewedPython(msgspec.Struct, frozen=True):
         is_training: its calls start ranks, which publish their files as they close them.
         blobs, scratch, pool_folder: the folders that it shares with its peer.
         is_home: this is the caller's device, whose view only serves to observe the calls of a named map.
-        traces_inputs, trace: see `CallerContext`.
+        traces_inputs, trace, report: see `CallerContext`.
     """
 
     device: str
@@ -37,6 +39,7 @@ class ViewedPython(msgspec.Struct, frozen=True):
     is_home: bool = False
     traces_inputs: bool = False
     trace: bytes = b""
+    report: bytes = b""
 
 
 class CallEnd(NamedTuple):

@@ -7,6 +7,7 @@ to obey `pycall.worker.viewed_calls`:
     ("begin", folder, job)                              -> ("begun",)
     ("live", whether)                                   -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
+    ("report", an encoded CallReport)                   -> ("reported",)
     ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault or None, CallStamps)
 """
 
@@ -36,8 +37,9 @@ from meshwit.lazy import lazy_module
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
+from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
-from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, CallEnd, ViewedPython
+from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, TRACED_CALLS, CallEnd, ViewedPython
 from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.live.publisher import LiveRoute
@@ -54,8 +56,6 @@ from meshwit.workspace.viewed_stamps import ViewedStamps
 _blob_store = lazy_module("meshwit.files.blob_store")
 
 REPORTED_CALLS: Final = 2
-TRACED_CALLS: Final = 4
-"""What later calls of a process use is mostly their own data, which is sent ahead only if their items name it."""
 _MODULES: Final = b"/.meshwit-worker"
 """Holds this device's meshwit, which the worker process must share with its pool."""
 
@@ -104,10 +104,18 @@ class _CallServer:
             case ("live", bool(is_live)):
                 self.view.set_live(is_live=is_live)
                 return ("switched",)
+            case ("report", bytes(line)):
+                self._report(line)
+                return ("reported",)
             case ("list-read",):
                 return "read", self.view.list_read()
         fault = self._finish(CallEnd(*message[1]))
         return "finished", fault and (int(fault.kind), fault.detail), self._stamped
+
+    def _report(self, line: bytes) -> None:
+        for path, data in ((self._python.trace, RUN_ENDED), (self._python.report, line)):
+            with contextlib.suppress(OSError), open(path, "ab", 0) as file:  # only the caller's device has these
+                file.write(data)
 
     def _finish(self, end: CallEnd) -> ViewFault | None:
         if self.view.live:

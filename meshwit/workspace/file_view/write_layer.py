@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import itertools
 import os
@@ -139,9 +138,14 @@ class WriteLayer:
         return node
 
     def _find_parent_of_mount(self, path: bytes) -> FileStatus:
-        with contextlib.suppress(OSError):
+        try:
             if (status := self.source.status(path)) and stat.S_ISDIR(status.mode) and status.rights & MAY_ENTER:
                 return status
+        except OSError:
+            pass
+        except ViewFaultError as error:  # this device's own folders may be below one that was not sent ahead
+            if error.fault.kind is not ViewFaultKind.PRIVATE:
+                raise
         return _STAND_IN
 
     def is_stand_in(self, node: ViewNode) -> bool:

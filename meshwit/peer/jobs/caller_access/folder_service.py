@@ -32,6 +32,7 @@ from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.pycall.folder_queries import CallQuery, Conclude, ListRecent, Locate, locate_for_caller, recent_entries
 from meshwit.pycall.served_folder import Commit, FolderAnswer, FolderQuery, Read, ServedFolder, stored_contents
 from meshwit.system.accept_retry import retry_aborted_accepts
+from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.entries import PathEntry
 
 CACHED_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -118,25 +119,29 @@ class FolderService:
         job = self._leader.job_of_step(request.step) if self._is_own(peer) else None
         if not (job and job.calling and job.calling.folder):
             return FolderAnswer(refusal="the caller's folder is not available")
+        folder = job.folder_setup.folder if job.folder_setup else Path(job.calling.folder)
         if isinstance(query := _queries.decode(body), Locate):
+            if job.calling.is_away:
+                return FolderAnswer(refusal="the caller's device is away")
             return FolderAnswer(locations=await asyncio.to_thread(locate_for_caller, query, job.calling.environment))
         if stream := job.leader if isinstance(job.leader, StreamLeader) else None:
             stream.forbid_duplicates()
         if isinstance(query, ListRecent):
-            return FolderAnswer(await asyncio.to_thread(recent_entries, Path(job.calling.folder), query.since_ns))
+            return FolderAnswer(await asyncio.to_thread(recent_entries, folder, query.since_ns))
         if isinstance(query, Conclude):
             is_final = request.item is not None and stream and stream.conclude(peer, request.item)
-            return FolderAnswer(refusal="" if is_final else "the call can be repeated")
+            return FolderAnswer(refusal="" if is_final or job.calling.is_away else "the call can be repeated")
         if isinstance(query, Commit):
             if (blobs := stored_contents(query.entries)) and (failure := await self._fetch(blobs, [peer])):
                 return FolderAnswer(refusal=failure)
             if request.item is None or not await is_only_at(job, request.step, peer, request.item):
                 return FolderAnswer(refusal="the call has also started elsewhere")
         if job not in self._folders:
+            recorded = CallChanges(job.folder_setup, self._store) if job.folder_setup else None
             self._folders[job] = ServedFolder(
-                Path(job.calling.folder), self._store, job.calling.environment, job.id, job.calling.name
+                folder, self._store, job.calling.environment, job.id, job.calling.name, recorded
             )
-        return await asyncio.to_thread(self._folders[job].answer, query)
+        return await asyncio.to_thread(self._folders[job].answer, query, request.item)
 
     # --- at the worker -----------------------------------------------------------------------------------------
 

@@ -37,6 +37,7 @@ from meshwit.system.home import find_homes
 from meshwit.system.mounting.accounts import complete_account_files
 from meshwit.system.mounting.device_paths import list_instruction_sets
 from meshwit.system.mounting.local_services import find_listener, list_listeners
+from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
@@ -214,6 +215,7 @@ class ServedViews:
             is_local = job.ticket is None or (job.ticket.device == self._me and not job.ticket.guest)
             if job.calling is not None and job.calling.view is not None:
                 folder, variables = job.calling.view.folder, job.calling.environment
+                folder = os.fsencode(job.folder_setup.folder) if job.folder_setup else folder
             elif job.folder_setup is not None:
                 folder, variables = os.fsencode(job.folder_setup.folder), dict(job.folder_setup.variables)
             elif job.calling is None and job.roots and is_local:
@@ -265,7 +267,12 @@ class ServedViews:
             if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
         served.commits = served.commits or CallCommits(
-            served.folder, served.roots, self._store, job.id, job.calling.name
+            served.folder,
+            served.roots,
+            self._store,
+            job.id,
+            job.calling.name,
+            job.folder_setup and CallChanges(job.folder_setup, self._store),
         )
         device = worker.name if (worker := self._leader.workers.get(peer)) else ""
         await asyncio.to_thread(served.commits.commit, query, item or 0, device, has_home=has_home)

@@ -23,5 +23,5 @@ def defer_to_caller(fault: TaskFault) -> TaskFault:
         return fault
     kind, _, detail = fault.message.partition(": ")
     reason = detail if kind.endswith("ForeignFileError") else fault.message
-    is_phrase = reason.startswith(("uses ", "starts ", "has "))
+    is_phrase = reason.startswith(("uses ", "starts ", "has ", "needs "))
     return msgspec.structs.replace(fault, kind=NEEDS_SUBMITTER, message=reason if is_phrase else f"failed: {reason}")

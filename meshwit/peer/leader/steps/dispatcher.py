@@ -190,7 +190,7 @@ class Dispatcher:
         """Start a step on these workers."""
         self.steps[step.number] = step
         self._activities[step.number] = activities
-        if self.caller is CallerPresence.PRESENT:  # calls may write files
+        if self.caller is not None:  # calls may write files
             step.scheduler.forbid_duplicates()
         if step.settings.counts_start_costs and not step.settings.once:
             step.scheduler.count_start_costs(step.judge)

@@ -1,0 +1,121 @@
+"""Sends the folder of a detached or scheduled map ahead, with the files that it names."""
+
+from __future__ import annotations
+
+import glob
+import os
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.console import log_warning
+from meshwit.client.delivery.folder_sending import (
+    SOFTWARE_S,
+    STARTS_AT_HOME,
+    add_folder,
+    describe_folder,
+    has_own_standby,
+)
+from meshwit.client.delivery.sending_ahead import POLL_S, REPORT_EVERY_S, await_standby
+from meshwit.client.file_view_offer import list_eligible
+from meshwit.files.blob_store import BlobStore, user_folder
+from meshwit.model.delivery import DeliveryTerms
+from meshwit.model.job_options import JobOptions
+from meshwit.peer.delivery.messages import SendingView
+from meshwit.peer.delivery.stored_callers import SentFiles
+from meshwit.pycall.named_paths import is_outside, list_spellings
+from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
+from meshwit.workspace.entries import EntryKind, StoredContent
+from meshwit.workspace.file_view.availability import MAP_FILES
+from meshwit.workspace.folder_listing import Audience, FolderListing
+
+FIRST_CALL_S: Final = 20.0
+"""How long a caller waits for a first call to end, not counting the time in which its files are being sent."""
+
+
+def expand_inputs(patterns: Iterable[str | os.PathLike[str]]) -> list[str]:
+    """Return the paths that the argument `inputs` names. Raises TypeError and ValueError."""
+    if isinstance(patterns, str | bytes | os.PathLike):
+        raise TypeError("the inputs are a list, not a single string or path")
+    paths = []
+    for pattern in map(os.path.expanduser, patterns):
+        if not (found := [pattern] if os.path.exists(pattern) else glob.glob(pattern, recursive=True)):
+            raise ValueError(f"no file matches the input `{pattern}`")
+        paths += found
+    return paths
+
+
+def add_map_folder(
+    terms: DeliveryTerms, inputs: set[str], mentioned: set[str], options: JobOptions, peer: ControlClient
+) -> tuple[DeliveryTerms, SentFiles | None]:
+    """Return the terms that send the current folder, if a device can take it. Raises as `add_folder`.
+
+    Args:
+        inputs: the files and folders to send in any case.
+        mentioned: all paths that the map names.
+    """
+    if not (options.is_unattended and has_own_standby(peer) and MAP_FILES in peer.mesh().me.capabilities):
+        return terms, None
+    eligible = list_eligible(options.requires, peer.peers())
+    if not any(member.own and not member.me for member in eligible):
+        return replace(terms, obstacle="no other device of yours meets its requirement"), None
+    names = sorted({name for path in inputs for name in _list_names(path)})
+    # Calls may turn out to need the folder itself, where their changes are not recorded.
+    manifest = replace(describe_folder(Path.cwd(), map(glob.escape, names)), has_unknown_outputs=True)
+    terms = add_folder(terms, manifest, options, peer, _report_reading)
+    if terms.starts_at_home:  # calls that use no files need not wait
+        obstacle = "the files of the job before it arrive only here, so calls that use files wait"
+        return replace(terms, starts_at_home=False, obstacle=obstacle), None
+    assert terms.manifest is not None
+    omitted = _list_omitted(load_manifest(StoredContent(*terms.manifest), BlobStore(user_folder())))
+    return terms, SentFiles(
+        outside=os.fsencode(min(filter(is_outside, (*mentioned, *names)), default="")),
+        omitted={os.path.splitext(path)[1]: path for path in omitted},
+        runs_at_home=any(member.me for member in eligible),
+    )
+
+
+def await_protection(peer: ControlClient, job: str, *, is_scheduled: bool) -> None:
+    """Wait for the first calls of a map and for their files to be sent, and say whether this device is needed."""
+    began = active_at = time.monotonic()
+    is_reported = False
+    while not is_scheduled:
+        view, now = peer.call(f"jobs/{job}/sending", SendingView), time.monotonic()
+        is_open = view.awaits_run if view.stored else bool(view.receiving)
+        if not is_open or now - active_at > FIRST_CALL_S or now - began > SOFTWARE_S:
+            break
+        if view.is_sending_software:
+            active_at = now
+        if now - began > REPORT_EVERY_S and not is_reported:
+            log_warning("sending the map ahead, with the files that its first calls use")
+            is_reported = True
+        time.sleep(POLL_S)
+    if await_standby(peer, job, log_warning) and is_scheduled:
+        log_warning("if this device is off at the start, calls get only the files of this folder, as they are now")
+
+
+def _report_reading(message: str) -> None:
+    if not message.startswith(STARTS_AT_HOME):
+        log_warning(message)
+
+
+def _list_names(path: str) -> Iterator[str]:
+    """A manifest takes the contents of a named folder only within the job's folder."""
+    for name in map(os.fsdecode, list_spellings(path, os.getcwd())):
+        yield name
+        for folder, _, files in os.walk(name) if os.path.isabs(name) else ():
+            yield from (os.path.join(folder, file) for file in files)
+
+
+def _list_omitted(manifest: FolderManifest) -> Iterator[bytes]:
+    """Yield what was left out for its size, rather than for being hidden, ignored or a virtual environment."""
+    is_ignored = FolderListing(Path.cwd(), Audience.OWNER).is_ignored
+    for path, entry in manifest.entries.items():
+        if entry.kind is EntryKind.OMITTED and b"/." not in b"/" + path:
+            name = os.fsdecode(path) + ("" if entry.is_file else "/")
+            if not (is_ignored(name) or os.path.exists(os.path.join(name, "pyvenv.cfg"))):
+                yield path

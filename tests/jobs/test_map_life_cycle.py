@@ -1,0 +1,153 @@
+"""A map over files ends while its submitter is off, and delivers the files of a plain loop."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from tests.file_view.user_hosts import desk_of
+from tests.jobs import test_life_cycle as events
+from tests.jobs.job_kinds import JobKind, read_files
+from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
+
+pytestmark = pytest.mark.long
+PROGRAM = """
+import glob, os, sys, time, meshwit
+
+def shout(path):
+    time.sleep(0 if sys.argv[1] == "loop" else 1)
+    text = {read}
+    os.makedirs("out", exist_ok=True)
+    with open("out/" + os.path.basename(path), "w") as file:
+        file.write(text.upper())
+    {more}
+    return len(text)
+
+items = sorted(glob.glob({pattern}))
+if sys.argv[1] == "loop":
+    print(list(map(shout, items)))
+else:
+    options = dict(zip((word[2:] for word in sys.argv[2::2]), sys.argv[3::2]))
+    print(meshwit.map(shout, items, name=sys.argv[1], detach=True, {keywords} **options).id)
+"""
+PLAIN = {
+    "read": "open(path).read()",
+    "more": 'with open("log", "a") as log: print(path, file=log)',
+    "pattern": '"in/*"',
+    "keywords": "",
+}
+
+
+class FileMap(JobKind):
+    """Its folder also holds hidden files, which are sent only if something names or uses them."""
+
+    def __init__(self, scratch, variables="", **parts):
+        self._source, self._variables = PROGRAM.format(**PLAIN | parts), variables
+        super().__init__(scratch, 20)
+
+    def make_inputs(self, folder):
+        (folder / "shout.py").write_text(self._source)
+        for name in ("in", ".extra"):
+            (folder / name).mkdir()
+            for number in range(self.count):
+                (folder / name / f"{number:02}").write_text(f"{name} {number}\n" * (1 + 40_000 * (number == 17)))
+
+    def run_alone(self, folder):
+        self.values = json.loads(subprocess.check_output([sys.executable, "shout.py", "loop"], cwd=folder))
+
+    def submit(self, title, options=""):
+        return f"{self._variables} python shout.py {title} {options}"
+
+    def fetch_values(self, shell, job):
+        return json.loads(shell(f"""python -c 'import meshwit; print(meshwit.fetch("{job}"))'""").stdout)
+
+
+@pytest.fixture(scope="module")
+def desk():
+    with desk_of(2, *OPTIONS) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def mesh(desk):
+    return LaptopMesh(desk.devices, desk.shell)
+
+
+@pytest.fixture
+def place(desk, mesh, tmp_path):
+    def make(**parts):
+        kind, shell = FileMap(tmp_path, **parts), mesh.shell()
+        kind.place(shell.folder)
+        desk.give(shell.folder)
+        return kind, shell
+
+    return make
+
+
+def submitter_killed(mesh, kind, shell):
+    submitted = shell(kind.submit(shell.folder.name))
+    job = submitted.stdout.strip()
+    assert "may be switched off" in submitted.stderr
+    mesh.switch_off()
+    assert len(list(shell.folder.glob("out/*"))) < kind.count
+    view = mesh.wait(job, lambda view: view["state"] in ("held", "completed", "failed"), mesh.box)
+    logs = mesh.box.run("logs", job).stdout
+    assert view["state"] == "completed" and "uses no file view" not in logs, logs
+    # Fetching the values must not count as the delivery of the files.
+    assert (
+        json.loads(mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job)).stdout)["values"]
+        == kind.values
+    )
+    mesh.switch_on()
+    return job
+
+
+OWN_EXTRA = 'open(".extra/" + path[-2:]).read()'
+CASES = {
+    "killed": (submitter_killed, {}),
+    "scheduled": (events.scheduled_with_submitter_off, {"read": OWN_EXTRA, "keywords": 'inputs=[".extra/*"],'}),
+    "first-calls": (
+        submitter_killed,
+        {"read": 'os.popen(f"rev {path} .extra/01").read()', "pattern": 'os.path.abspath("in/*")', "more": ""},
+    ),
+    "hdf5": (submitter_killed, {"read": '__import__("h5py").is_hdf5(path) or open(path).read()'}),
+    "copies": (submitter_killed, {"variables": "MESHWIT_FILE_VIEW=off", "more": ""}),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+@pytest.mark.main_path
+def test_the_map_ends_without_its_submitter(mesh, place, case):
+    event, parts = CASES[case]
+    kind, shell = place(**parts)
+    job = event(mesh, kind, shell)
+    mesh.wait_for_delivery(job)
+    assert read_files(shell.folder) == kind.inputs | kind.outputs
+    assert kind.fetch_values(shell, job) == kind.values
+    if case == "killed":
+        assert shell(kind.submit(shell.folder.name)).stdout.strip() == job, "finished calls were computed again"
+        copied = kind.fetch(shell, job)
+        assert copied.pop(f"map-{job}.pickle") and copied == kind.outputs
+
+
+def test_calls_wait_for_files_that_were_not_sent(mesh, place):
+    kind, shell = place(read=OWN_EXTRA)
+    submitted = shell(kind.submit(shell.folder.name))
+    assert "may be switched off" not in submitted.stderr and "inputs=" in submitted.stderr
+    mesh.switch_off()
+    mesh.wait_for_state(job := submitted.stdout.strip(), "held", mesh.box)
+    mesh.switch_on()
+    assert kind.fetch_values(shell, job) == kind.values
+    assert read_files(shell.folder) == kind.inputs | kind.outputs
+
+
+@pytest.mark.parametrize("parts", [{"pattern": 'os.path.abspath("in/*")'}, {"keywords": 'requires="home",'}])
+def test_a_scheduled_map_that_needs_its_submitter_says_so(place, parts):
+    kind, shell = place(**parts)
+    submitted = shell(kind.submit(shell.folder.name, TOMORROW))
+    assert "may be switched off" not in submitted.stderr and "keep this device on" in submitted.stderr
+    pending = f"""python -c 'import meshwit; print(meshwit.fetch_items("{shell.folder.name}").pending)'"""
+    assert json.loads(shell(pending).stdout) == list(range(kind.count))
