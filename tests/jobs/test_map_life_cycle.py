@@ -17,8 +17,13 @@ pytestmark = pytest.mark.long
 PROGRAM = """
 import glob, os, sys, time, meshwit
 
+CALLS = []
+
 def shout(path):
-    time.sleep(0 if sys.argv[1] == "loop" else 1)
+    # After its first calls, each process waits until the submitter's peer is gone.
+    CALLS.append(path)
+    while len(CALLS) > 2 and os.path.exists("/proc/" + os.environ.get("PEER", "none")):
+        time.sleep(0.2)
     text = {read}
     os.makedirs("out", exist_ok=True)
     with open("out/" + os.path.basename(path), "w") as file:
@@ -44,16 +49,16 @@ PLAIN = {
 class FileMap(JobKind):
     """Its folder also holds hidden files, which are sent only if something names or uses them."""
 
-    def __init__(self, scratch, variables="", **parts):
-        self._source, self._variables = PROGRAM.format(**PLAIN | parts), variables
-        super().__init__(scratch, 20)
+    def __init__(self, scratch, peer, variables="", **parts):
+        self._source, self._variables = PROGRAM.format(**PLAIN | parts), f"PEER={peer} {variables}"
+        super().__init__(scratch, 10)
 
     def make_inputs(self, folder):
         (folder / "shout.py").write_text(self._source)
         for name in ("in", ".extra"):
             (folder / name).mkdir()
             for number in range(self.count):
-                (folder / name / f"{number:02}").write_text(f"{name} {number}\n" * (1 + 40_000 * (number == 17)))
+                (folder / name / f"{number:02}").write_text(f"{name} {number}\n" * (1 + 40_000 * (number == 7)))
 
     def run_alone(self, folder):
         self.values = json.loads(subprocess.check_output([sys.executable, "shout.py", "loop"], cwd=folder))
@@ -79,7 +84,8 @@ def mesh(desk):
 @pytest.fixture
 def place(desk, mesh, tmp_path):
     def make(**parts):
-        kind, shell = FileMap(tmp_path, **parts), mesh.shell()
+        shell = mesh.shell()
+        kind = FileMap(tmp_path, mesh.laptop.peer.pid, **parts)
         kind.place(shell.folder)
         desk.give(shell.folder)
         return kind, shell
