@@ -34,21 +34,6 @@ class CallTrace(msgspec.Struct, frozen=True, array_like=True):
     written: list[bytes] = []
 
 
-class CallReport(msgspec.Struct, omit_defaults=True):
-    """What one of a map's first calls has needed of its caller's device. It is stored as one line of JSON.
-
-    Attributes:
-        read: the files that it has read.
-        needs_view: completes "a call ..." if it has done something that a copy of the folder does not allow.
-        uses_service: it has connected to a server on that device.
-    """
-
-    is_viewed: bool = False
-    read: list[bytes] = []
-    needs_view: str = ""
-    uses_service: bool = False
-
-
 InputChains: TypeAlias = dict[str, dict[int, list[CallInput]]]
 """The links of each process, numbered from 1."""
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from meshwit.peer.delivery.map_readiness import FirstCalls, find_map_obstacle
-from meshwit.peer.delivery.stored_callers import SentFiles
-from meshwit.pycall.call_inputs import CallReport
+from meshwit.peer.delivery.stored_callers import MapFiles
+from meshwit.workspace.file_view.call_protocol import CallReport
 
-WHOLE, PARTIAL, OUTSIDE = SentFiles(), SentFiles(omitted={b".h5": b"9.h5"}), SentFiles(outside=b"/data/a")
+WHOLE, PARTIAL, OUTSIDE = MapFiles(), MapFiles(omitted={b".h5": b"9.h5"}), MapFiles(outside=b"/data/a")
 
 
 def reading(*calls, is_viewed=True, **more):

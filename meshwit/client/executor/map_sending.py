@@ -26,7 +26,7 @@ from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.delivery.messages import SendingView
-from meshwit.peer.delivery.stored_callers import SentFiles
+from meshwit.peer.delivery.stored_callers import MapFiles
 from meshwit.pycall.named_paths import is_outside, list_spellings
 from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
 from meshwit.workspace.entries import EntryKind, StoredContent
@@ -51,7 +51,7 @@ def expand_inputs(patterns: Iterable[str | os.PathLike[str]]) -> list[str]:
 
 def add_map_folder(
     terms: DeliveryTerms, inputs: set[str], mentioned: set[str], options: JobOptions, peer: ControlClient
-) -> tuple[DeliveryTerms, SentFiles | None]:
+) -> tuple[DeliveryTerms, MapFiles | None]:
     """Return the terms that send the current folder, if a device can take it. Raises as `add_folder`.
 
     Args:
@@ -72,7 +72,7 @@ def add_map_folder(
         return replace(terms, starts_at_home=False, obstacle=obstacle), None
     assert terms.manifest is not None
     omitted = _list_omitted(load_manifest(StoredContent(*terms.manifest), BlobStore(user_folder())))
-    return terms, SentFiles(
+    return terms, MapFiles(
         outside=os.fsencode(min(filter(is_outside, (*mentioned, *names)), default="")),
         omitted={os.path.splitext(path)[1]: path for path in omitted},
         runs_at_home=any(member.me for member in eligible),

@@ -11,10 +11,10 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.peer.delivery.map_readiness import FirstCalls
-from meshwit.pycall.call_inputs import CallReport
 from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.manifest import FolderManifest
 from meshwit.workspace.entries import EntryKind
+from meshwit.workspace.file_view.call_protocol import CallReport
 from meshwit.workspace.paths import parents
 
 _exports = lazy_module("meshwit.workspace.file_view.exports")  # it exists only on Linux

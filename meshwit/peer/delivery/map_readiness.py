@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from meshwit.peer.delivery.readiness import Obstacle
-from meshwit.peer.delivery.stored_callers import SentFiles
-from meshwit.pycall.call_inputs import CallReport
+from meshwit.peer.delivery.stored_callers import MapFiles
+from meshwit.workspace.file_view.call_protocol import CallReport
 from meshwit.workspace.path_kinds import is_setting
 from meshwit.workspace.paths import display_path
 
@@ -33,7 +33,7 @@ class FirstCalls(NamedTuple):
     is_software_sent: bool = False
 
 
-def find_map_obstacle(sent: SentFiles, first: FirstCalls | None, *, has_views: bool) -> Obstacle:
+def find_map_obstacle(sent: MapFiles, first: FirstCalls | None, *, has_views: bool) -> Obstacle:
     """Return why the standbys could not finish a map.
 
     Args:
@@ -68,7 +68,7 @@ def _find_device_use(first: FirstCalls, *, has_views: bool) -> str:
     return ""
 
 
-def _check_later_calls(sent: SentFiles, first: FirstCalls) -> Obstacle:
+def _check_later_calls(sent: MapFiles, first: FirstCalls) -> Obstacle:
     """All calls share a file such as a model. If the second one reads other files, later ones will too."""
     doubtful = [
         {path for path in report.read if path in first.unlisted or os.path.splitext(path)[1] in sent.omitted}

@@ -17,7 +17,7 @@ class ReusedResults(msgspec.Struct, frozen=True):
     buffers: list[bytes]
 
 
-class SentFiles(msgspec.Struct, frozen=True):
+class MapFiles(msgspec.Struct, frozen=True):
     """What a map's submitter knows about the files that it has sent ahead.
 
     Attributes:
@@ -44,7 +44,7 @@ class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
     program: CallerContext
     packages: str
     reused: str
-    files: SentFiles | None = None
+    files: MapFiles | None = None
 
 
 class PackageSurvey(msgspec.Struct, frozen=True):

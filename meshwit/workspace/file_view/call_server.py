@@ -44,6 +44,7 @@ from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
+from meshwit.workspace.file_view.named_maps.viewed_stamps import ViewedStamps
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.traced_files import TracedFiles
@@ -51,7 +52,6 @@ from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
 from meshwit.workspace.paths import display_path
-from meshwit.workspace.viewed_stamps import ViewedStamps
 
 _blob_store = lazy_module("meshwit.files.blob_store")
 

@@ -1,0 +1,1 @@
+"""What a view reports about the calls of a named map."""
