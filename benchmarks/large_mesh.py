@@ -139,6 +139,24 @@ def jobs(options: argparse.Namespace) -> list[Verdict]:
     return verdicts
 
 
+def cold(options: argparse.Namespace) -> list[Verdict]:
+    """The first `each` and the first map of a new mesh, and the median of later ones."""
+    verdicts = []
+    with start_mesh(options.workers or PEERS, "--mine") as made:
+        time.sleep(SETTLE_S)
+        work = Workloads(made)
+        for name in ("each", "map"):
+            ratios = []
+            for _ in range(1 + options.rounds):
+                began = time.monotonic()
+                work.run(name)
+                ratios.append((time.monotonic() - began) / (TASKS_PER_PEER * TASK_S))
+                print(f"{name}: {ratios[-1]:.2f} times the ideal, on {work.hosts_used[name][-1]} hosts", flush=True)
+            verdicts.append(at_most(f"first {name}", 1.5, ratios[0], "x ideal"))
+            verdicts.append(at_most(name, 1.15, statistics.median(ratios[1:]), "x ideal"))
+    return verdicts
+
+
 def dask(options: argparse.Namespace) -> list[Verdict]:
     """The same tasks and hosts. It runs apart from `jobs`, so that neither tool pays for the other's idle workers."""
     with tempfile.TemporaryDirectory(dir="/srv") as base, devices(options.workers or PEERS, Path(base)) as (_, made):
@@ -178,5 +196,5 @@ def idle(options: argparse.Namespace) -> list[Verdict]:
 
 
 if __name__ == "__main__":
-    every = {benchmark.__name__: benchmark for benchmark in (jobs, dask, idle)}
+    every = {benchmark.__name__: benchmark for benchmark in (jobs, cold, dask, idle)}
     main([every[sys.argv.pop(1)]] if set(sys.argv[1:2]) & set(every) else list(every.values()), __doc__)
