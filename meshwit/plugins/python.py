@@ -23,7 +23,6 @@ from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.pycall.chained_results import ChainedResults
 from meshwit.pycall.pickling.array_buffers import snapshot_buffer
 from meshwit.pycall.pickling.call_loading import CallWithdrawn
 from meshwit.pycall.pickling.call_pickles import (
@@ -35,6 +34,7 @@ from meshwit.pycall.pickling.call_pickles import (
     with_short_head,
 )
 from meshwit.pycall.pickling.call_pickles import restored as restored  # pickles name it here
+from meshwit.pycall.pickling.chained_results import ChainedResults
 from meshwit.requirements.allowed_functions import PLAIN
 
 RECORDED_BYTES_MAX: Final = 256 * 1024

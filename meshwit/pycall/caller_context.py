@@ -112,7 +112,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     trace: bytes = b""
     """The file in which the first calls on its device list the paths that they use, if those are to be sent ahead."""
     loaded_files: bytes = b""
-    """Only for the peer that serves its `view`; see `caller_state.loaded_files`."""
+    """Only for the peer that serves its `view`; see `environments.loaded_files`."""
     report: bytes = b""
     """The file for their `CallReport`s, beside the change log of its map."""
 

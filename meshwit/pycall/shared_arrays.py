@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
 from meshwit.lazy import lazy_module
-from meshwit.pycall.chained_results import CHAINED_BYTES_MIN
+from meshwit.pycall.pickling.chained_results import CHAINED_BYTES_MIN
 
 if TYPE_CHECKING:
     import numpy as np

@@ -31,6 +31,7 @@ from meshwit.client.task_errors import exception_of, task_error
 from meshwit.codec import CodecError
 from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import CallerPython, DeclaredNeeds
+from meshwit.environments.loaded_files import pack_loaded_files
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lazy import lazy_module
 from meshwit.model.item_labels import describe_call
@@ -42,7 +43,6 @@ from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import plain_value, with_own_arrays
 from meshwit.pycall.buffer_bundles import BufferBundles
 from meshwit.pycall.caller_context import CallerContext
-from meshwit.pycall.caller_state.loaded_files import pack_loaded_files
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.state_capture import (

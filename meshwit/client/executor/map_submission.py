@@ -33,6 +33,7 @@ from meshwit.codec import Codec
 from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, THIS_PYTHON
 from meshwit.environments.inventory import inventory_of
+from meshwit.environments.loaded_files import pack_loaded_files
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.runtime.command_dependencies import Retracer
@@ -44,7 +45,6 @@ from meshwit.peer.delivery.stored_callers import ReusedResults
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.protocol.stream_needs import parse_needs
 from meshwit.pycall.call_inputs import InputChains
-from meshwit.pycall.caller_state.loaded_files import pack_loaded_files
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS

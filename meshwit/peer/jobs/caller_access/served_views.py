@@ -18,6 +18,7 @@ import msgspec
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.environments.loaded_files import unpack_loaded_files
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.caller_access.folder_service import is_only_at
@@ -30,7 +31,6 @@ from meshwit.peer.protocol.folders import ViewRequest
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.programs.messages import HOME_VARIABLE, derive_view_proof
 from meshwit.programs.view_runs import find_shell
-from meshwit.pycall.caller_state.loaded_files import unpack_loaded_files
 from meshwit.pycall.served_folder import stored_contents
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
