@@ -48,11 +48,12 @@ def explain(
 
 def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
     """Return the job's id and the lines of its explanation. Raises CommandError and PeerError."""
-    meant = job
+    meant, is_python = job, False
     try:
         with peer_for_jobs(home, on) as client:
             view = find_job(job, client)
             meant, first = view.id, first_number(view.kind, is_attached=view.program)
+            is_python = view.kind == "map" and view.program
             lines = client.explain(meant, item and item - first)
             if item and first:
                 lines = [line.replace(f"item {item - first}", f"run {item}") for line in lines]
@@ -65,4 +66,6 @@ def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple
         lines += WastedWork(attempts).explain()
     else:
         lines += (line for attempt in attempts if attempt.item == item for line in attempt.describe())
+    if is_python and item is None and not lines:
+        lines = ["no item was repeated", "the time of Python calls is accounted for only in named maps"]
     return meant, lines or ["no item was repeated" if item is None else f"no attempt of item {item} is recorded"]
