@@ -423,7 +423,7 @@ def test_map_bounds_read_ahead_of_infinite_input():
 
 
 def test_map_reads_few_large_items_ahead(monkeypatch):
-    monkeypatch.setattr("meshwit.client.executor.executor._AHEAD_SHARE_MAX", 1e-9)
+    monkeypatch.setattr("meshwit.client.executor.executor.AHEAD_SHARE_MAX", 1e-9)
     read = []
     results = meshwit.map(len, (read.append(size) or b"x" * size for size in range(1000, 1030)), here=True)
     assert [(size, len(read) - taken <= 5) for taken, size in enumerate(results)] == [(size, True) for size in read]

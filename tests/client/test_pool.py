@@ -55,6 +55,21 @@ def test_items_may_depend_on_earlier_values(pool):
     assert list(values) == [2]
 
 
+@pytest.mark.parametrize(("method", "size"), [("imap", 1), ("imap", 3), ("imap_unordered", 1)])
+def test_large_items_are_read_only_as_calls_end(pool, tmp_path, method, size):
+    class Huge(str):
+        nbytes = 1 << 50
+
+    def read_items():
+        for number in range(60):
+            assert number - len(os.listdir(tmp_path)) < 4 * size
+            yield Huge(tmp_path / str(number))
+
+    assert (
+        list(getattr(pool, method)(lambda path: time.sleep(0.01) or os.mkdir(path), read_items(), size)) == [None] * 60
+    )
+
+
 def test_callbacks_may_submit_and_raise(pool):
     later = []
     pool.apply_async(abs, [-2], callback=lambda value: later.append(pool.apply_async(str, [value])) or 1 / 0).wait()

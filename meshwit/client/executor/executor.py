@@ -52,7 +52,7 @@ else:
     named_maps = lazy_module("meshwit.client.executor.named_maps")
 
 Function = str | Callable[..., Any]
-_AHEAD_SHARE_MAX: Final = 1 / 16
+AHEAD_SHARE_MAX: Final = 1 / 16
 """Fraction of memory for arguments that `map` reads ahead from a generator."""
 _SUBMITTED_PER_SLOT: Final = 8
 """With fewer, the job always seems about to end, so slower devices get nothing. More keep more of Dask's results."""
@@ -253,7 +253,7 @@ class Executor(FuturesExecutor):
 
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # snapshot
         line = ProgressLine(min(sizes, default=None)) if progress else None
-        bytes_max = int(_AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
+        bytes_max = int(AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
         run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf)
         if run.more:
             with self._lock:

@@ -167,7 +167,7 @@ class MapRun:
             self._may_reuse = self._before is None or not set(map(id, now)).isdisjoint(map(id, self._before))
             self._before = now if self._may_reuse else None
         if self._ahead_bytes_max is not None and arguments:
-            by_size = self._ahead_bytes_max // (1 + sum(map(_estimate_bytes, arguments[-self._arity :])))
+            by_size = self._ahead_bytes_max // (1 + sum(map(estimate_bytes, arguments[-self._arity :])))
             self._fitting = min(self._ahead_max, max(AHEAD_MIN, by_size))
         return FlatCalls(arguments, self._arity)
 
@@ -175,10 +175,10 @@ class MapRun:
         self._group, self._groups_from = 0, 2 * self._submitted
 
 
-def _estimate_bytes(argument: Any) -> int:
+def estimate_bytes(argument: Any) -> int:
     """The size of an array, string or table, even inside a tuple; the shallow size of other values."""
     if type(argument) is tuple:
-        return sum(map(_estimate_bytes, argument[:CHUNK]))
+        return sum(map(estimate_bytes, argument[:CHUNK]))
     try:
         return int(argument.nbytes) if hasattr(type(argument), "nbytes") else sys.getsizeof(argument)
     except Exception:  # raised by the caller's classes

@@ -14,8 +14,10 @@ from functools import partial
 from multiprocessing.pool import RemoteTraceback  # type: ignore[attr-defined]
 from typing import Any, Final, Self, TypeAlias
 
+from meshwit.bench.memory import usable_memory_bytes
 from meshwit.client.executor.call_streams import CallSeries
-from meshwit.client.executor.executor import Executor
+from meshwit.client.executor.executor import AHEAD_SHARE_MAX, Executor
+from meshwit.client.executor.map_read_ahead import AHEAD_MIN, estimate_bytes
 from meshwit.client.executor.pool_results import AsyncResult, Callback, ChunkOutcome, IMapIterator, PoolResult
 from meshwit.client.session import WAIT_SLICE_S
 from meshwit.client.task_errors import TRACEBACK_NOTE
@@ -209,17 +211,34 @@ class Pool:
         return result
 
     def _feed(self, result: IMapIterator, series: CallSeries, items: Iterable[Any], size: int) -> None:
-        room, number = threading.Semaphore(TASKS_MAX), 0
+        room, number = _ReadAheadLimit(), 0
         try:
             calls = zip(items)
-            while room.acquire() and (chunk := list(itertools.islice(calls, size))):
+            while chunk := list(itertools.islice(calls, size)):
                 [future] = self._submit(result, series, number, [chunk], size)
-                future.add_done_callback(lambda _: room.release())
+                room.add(future, sum(map(estimate_bytes, chunk)))
                 number += 1
         except BaseException as error:  # raised by the caller's iterable, or because the pool was terminated
             self._collector.fail(result, number, error)
         finally:
             self._collector.seal(result)
+
+
+class _ReadAheadLimit:
+    """Bounds the unfinished tasks of an `imap`, whose items together may not fit into memory."""
+
+    def __init__(self) -> None:
+        self._tasks, self._free_bytes = 0, int(AHEAD_SHARE_MAX * usable_memory_bytes())
+        self._released: queue.SimpleQueue[int] = queue.SimpleQueue()
+
+    def add(self, future: Future[Any], size: int) -> None:
+        """Count a task with the bytes of its arguments, and wait until there is room for another."""
+        self._tasks += 1
+        self._free_bytes -= size
+        future.add_done_callback(lambda _: self._released.put(size))
+        while self._tasks >= (TASKS_MAX if self._free_bytes > 0 else AHEAD_MIN):
+            self._free_bytes += self._released.get()
+            self._tasks -= 1
 
 
 class _ResultCollector:
