@@ -172,7 +172,7 @@ class ServedViews:
             return describe_failure("was refused the caller's files")
         try:
             if isinstance(query, CommitChanges) and query.is_live and query.observations.live:
-                return await self._commit_live(peer, request.item, job, served, query)
+                return await self._commit_live(peer, request, job, served, query)
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request, job, served, query)
             if isinstance(query, CheckPort) and served.stand_in is None:
@@ -232,15 +232,15 @@ class ServedViews:
         return self._jobs[job]
 
     async def _commit_live(
-        self, peer: PeerId, item: int | None, job: RunningJob, served: _ServedJob, query: CommitChanges
+        self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, query: CommitChanges
     ) -> ViewAnswer:
-        live, stream = query.observations.live, job.leader
+        live, item = query.observations.live, request.item
         if live is None or served.stand_in is not None:
             raise ValueError("live files need the caller's device")
         if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
             raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its live files: {failure}")
         # A device that was taken for lost must not replace the checkpoints of the next attempt.
-        if item is None or (isinstance(stream, StreamLeader) and not stream.runs_only_at(peer, item)):
+        if item is None or not await is_only_at(job, request.step, peer, item):
             raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
         title = live.title or (job.calling.name if job.calling else "")
         served.live_commits = served.live_commits or LiveCommits(served.folder, self._store, live.job or job.id, title)
