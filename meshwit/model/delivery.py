@@ -26,6 +26,7 @@ class NamedProgram(NamedTuple):
         is_called: the shell runs it, so it is not just an argument.
         is_system: it belongs to the system's packages.
         is_standalone: as far as is known, it needs only its shared libraries and the other named programs.
+        is_binary: it runs only on the operating system and architecture for which it was compiled.
     """
 
     word: bytes
@@ -33,6 +34,12 @@ class NamedProgram(NamedTuple):
     is_called: bool
     is_system: bool
     is_standalone: bool
+    is_binary: bool = False
+
+    @property
+    def is_in_folder(self) -> bool:
+        """Whether it is sent as a part of the job's folder."""
+        return b"/" in self.word and not self.word.startswith((b"/", b"~", b"../"))
 
 
 class ScriptDetails(msgspec.Struct, frozen=True):

@@ -111,3 +111,9 @@ def test_status_shows_the_whole_command_and_its_folder(mesh, shell):
         status = device.run_ok("status", job)
         assert command in status and str(shell.folder) in status
     assert "Program." not in mesh.laptop.run_ok("explain", job)
+
+
+def test_a_binary_in_the_folder_can_leave_for_a_device_of_the_same_platform(shell):
+    started = shell("cp /bin/sleep .; meshwit each --detach './sleep {}' ::: 600")
+    shell(f"meshwit cancel {started.stdout.strip()}")
+    assert "may be switched off" in started.stderr

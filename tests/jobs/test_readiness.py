@@ -86,10 +86,26 @@ def test_programs_are_found_behind_wrappers_and_scripts(tmp_path, command, expec
         ('Program.Run("date");', True),
         ('Show("a");', True),
         ('Grid.ForEach(x in ["a"]) => Show(x);', False),
+        ('Grid.ForEach(x in ["a"]) => Program.Run("cat {}", x, cache: true);', False),
+        ('Grid.ForEach(x in ["a"]) => Program.Run("cat {}", x, live: ["log"]);', True),
+        ('Grid.ForEach(x in ["a"]) => Program.Run("cat {}", x, live: [x]);', True),
     ],
 )
-def test_a_program_outside_a_grid_step_needs_the_submitter(tmp_path, statement, stays):
+def test_a_program_outside_a_grid_step_or_with_live_files_needs_the_submitter(tmp_path, statement, stays):
     text = f'Job:Main() {{ {statement} }} Job:Show(String:x) {{ Return(Program.Run("cat {{}}", x)); }}'
     script = compile_script(text, installed_registry().offer, "main.wit").with_file_tasks(True, True)
     terms = ScriptInputs(script, "Main", [], ScriptDetails()).add_programs(DeliveryTerms("script"), tmp_path, {})
     assert bool(terms.obstacle) == stays
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="uses the programs of Linux")
+@pytest.mark.parametrize("has_platform", [False, True])
+@pytest.mark.parametrize(("command", "is_portable"), [("./solve a", False), ("./wrap", False), ("./show", True)])
+def test_a_binary_in_the_folder_needs_the_same_platform(tmp_path, command, is_portable, has_platform):
+    for name in ("solve", "wrap", "show"):
+        shutil.copy("/bin/true", tmp_path / name)
+    (tmp_path / "wrap").write_text("#!/bin/sh\n./solve a\n")
+    (tmp_path / "show").write_text("#!/bin/sh\ncat a\n")
+    terms = DeliveryTerms("each", programs=find_programs([command], tmp_path, {}))
+    obstacle = find_obstacle(terms, NOTHING, set(), has_views=False, has_platform=has_platform)
+    assert not obstacle.reason if is_portable or has_platform else "./solve" in obstacle.reason

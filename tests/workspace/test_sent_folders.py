@@ -130,6 +130,17 @@ def test_unsent_file_is_unknown_not_absent(job):
         matching_files(context, "**/x")
 
 
+@pytest.mark.parametrize(
+    ("rule", "named", "is_missed"),
+    [(b"raw/", b"raw", True), (b"raw", b"raw/", True), (b"raw/", b"raw/*", True), (b".*", b".", False)],
+)
+def test_ignored_input_is_reported(job, rule, named, is_missed):
+    write(job.home / "raw/x", b"x")
+    write(job.home / ".meshwitignore", rule)
+    job.send(named)
+    assert bool(job.survey.describe_unsent()) == is_missed
+
+
 def put(path, text):
     return ChangeSet(changes={path: PathEntry(EntryKind.FILE, text, 0o644)})
 

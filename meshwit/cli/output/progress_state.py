@@ -14,8 +14,6 @@ from meshwit.model.display_text import name_activity
 from meshwit.reporting.warning_groups import WarningGroups
 
 _NOTE_CHARS = 2000
-
-"""For the activities of scripts that meshwit writes itself."""
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
 

@@ -187,7 +187,9 @@ class DeliveryService:
             sent = SentSoftware(terms.software is not None and all(map(self.sending.can_protect, standbys)))
         else:
             sent = self.folders.describe_software(spec.id)
-        return find_obstacle(terms, sent, missing, has_views=all(map(self.sending.can_share_software, standbys)))
+        has_views = all(map(self.sending.can_share_software, standbys))
+        has_platform = any(map(self.sending.has_same_platform, standbys))
+        return find_obstacle(terms, sent, missing, has_views=has_views, has_platform=has_platform)
 
     async def describe(self, job: str) -> DeliveryView:
         """Where the results of a job belong, and whether they have arrived."""

@@ -82,6 +82,7 @@ class _ProgramSearch:
             is_called=is_called,
             is_system=is_system_path(os.fsencode(file)),
             is_standalone=is_script or _is_standalone(file),
+            is_binary=not is_script and b"\0" in start,
         )
         if is_script:
             first_line, _, code = start[2:].partition(b"\n")

@@ -48,15 +48,21 @@ def can_send_untraced(programs: Sequence[NamedProgram]) -> bool:
     return all(program.is_standalone for program in deciding)
 
 
-def find_obstacle(terms: DeliveryTerms, sent: SentSoftware, missing: Set[bytes], *, has_views: bool) -> Obstacle:
+def find_obstacle(
+    terms: DeliveryTerms, sent: SentSoftware, missing: Set[bytes], *, has_views: bool, has_platform: bool = True
+) -> Obstacle:
     """Return why the standbys of a job could not finish it.
 
     Args:
         missing: the words of the programs that none of them has installed.
         has_views: they can all run software of the submitter.
+        has_platform: one of them has its operating system and architecture.
     """
     if terms.obstacle or terms.programs is None:
         return Obstacle(terms.obstacle)
+    for program in terms.programs:
+        if program.is_binary and program.is_in_folder and not has_platform:
+            return Obstacle(f"`{display_path(program.word)}` is compiled for another system or architecture")
     unknown = [program for program in terms.programs if not program.is_standalone]
     if has_views and sent.has_named:
         if sent.traced is not None:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
 from meshwit.lang import compiled_script as ir
-from meshwit.lang.check.job_analysis import names_used
+from meshwit.lang.check.job_analysis import names_used, nodes_of
 from meshwit.lang.runtime.job_tasks import list_calls_in_folder
 from meshwit.model.delivery import DeliveryTerms, JobKind, ScriptDetails
 from meshwit.peer.delivery.named_programs import find_programs
@@ -70,6 +70,9 @@ class ScriptInputs:
             if call.activity.runs_program:
                 line = self._script.line_of(call.span)
                 terms = replace(terms, obstacle=f"the program in line {line} runs only where the job was submitted")
+        for node in nodes_of(self._script, self._job):
+            if isinstance(node, ir.Invoke) and node.activity.runs_program and _may_have_live_paths(node):
+                terms = replace(terms, obstacle=f"the program in line {self._script.line_of(node.span)} has live files")
         programs = find_programs(self._list_strings()[:_COMMANDS_MAX], folder, variables)
         files = {os.fsdecode(program.file) for program in programs}
         outside = (path for path in self._list_patterns() if path.startswith(("/", "../")) and path not in files)
@@ -98,3 +101,9 @@ class ScriptInputs:
             for word in dict.fromkeys((string, *re.split(r"""[\s'=<>]+""", string))):
                 if (pattern := re.sub(r"\{[^{}]*,[^{}]*\}", "*", word)).strip("./ "):
                     yield os.path.expanduser(pattern) if self.runs_programs and pattern.startswith("~/") else pattern
+
+
+def _may_have_live_paths(call: ir.Invoke) -> bool:
+    names = (parameter.name for parameter in call.activity.forms[call.form].parameters)
+    live = dict(zip(names, call.arguments, strict=False)).get("live")
+    return bool(live.value) if isinstance(live, ir.Constant) else live is not None

@@ -118,6 +118,11 @@ class InputSending:
         own, other = self._engine.capabilities, self._find_capabilities(peer)
         return own.get(FILE_VIEW) is True and other.get(FILE_VIEW) is True and own["arch"] == other.get("arch")
 
+    def has_same_platform(self, peer: PeerId) -> bool:
+        """Whether a peer has the operating system and the architecture of this device."""
+        own, other = self._engine.capabilities, self._find_capabilities(peer)
+        return all(own[name] == other.get(name) for name in ("os", "arch"))
+
     def suits_only_this_device(self, spec: JobSpec) -> bool:
         """Whether every other linked device is known to fail a job's `--requires`."""
         if spec.needs is None or not spec.needs.requires:
@@ -132,11 +137,7 @@ class InputSending:
 
     async def list_missing(self, job: str, terms: DeliveryTerms, peers: Sequence[PeerId]) -> set[bytes]:
         """Return the words of a job's programs that are not in its folder, and that no peer reports as installed."""
-        words = [
-            program.word
-            for program in terms.programs or ()
-            if program.file and (b"/" not in program.word or program.word.startswith((b"/", b"~", b"../")))
-        ]
+        words = [program.word for program in terms.programs or () if program.file and not program.is_in_folder]
         if len(self._missing) > _ANSWERS_MAX:
             self._missing.clear()
         missing, calls = set(words), self._engine.services.calls

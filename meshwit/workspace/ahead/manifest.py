@@ -199,7 +199,8 @@ class ManifestSurvey:
         if left := self.left_out:
             files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}"
             return f"only {size_text(self._room)} can be sent ahead, without {files}, such as {display_path(min(left))}"
-        ignored = (path for path in self._named if self._is_ignored(os.fsdecode(path)) and self._file(path).is_file())
+        named = (path + b"/" * self._file(path).is_dir() for path in self._named - {b"."})
+        ignored = (path for path in named if self._is_ignored(os.fsdecode(path)))
         first = min(ignored, default=None)
         return "" if first is None else f".meshwitignore keeps {display_path(first)} from being sent"
 
