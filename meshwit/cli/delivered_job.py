@@ -90,6 +90,9 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
     destination = os.fsdecode(job.terms.folder)
     is_destination = out is None or (out.is_dir() and os.path.isdir(destination) and out.samefile(destination))
     try:
+        if job.terms.kind == JobKind.MAP and (fetches or out is not None):  # first, since its files may fail
+            _map_delivery.save_values(job, out or Path())
+            job.rewind()
         if job.is_home and destination and is_destination:
             deliver_home(job)
             note = f"its files are in {destination}"
@@ -98,8 +101,6 @@ def write_results(client: ControlClient, view: JobView, out: Path | None, *, fet
             note = f"its files are in {out}" if job.terms.manifest is not None else ""
         else:
             note = destination and f"its files go to {destination} on {view.submitter}; --out FOLDER writes them here"
-        if job.terms.kind == JobKind.MAP and (fetches or out is not None):
-            _map_delivery.save_values(job, out or Path())
     except OSError as reason:
         raise CommandError(f"the results cannot be written: {reason}", code=ExitCode.FAILED) from None
     if note and not quiet:

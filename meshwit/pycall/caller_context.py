@@ -115,6 +115,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """Only for the peer that serves its `view`; see `environments.loaded_files`."""
     report: bytes = b""
     """The file for their `CallReport`s, beside the change log of its map."""
+    compares_code: bool = False
+    """It knows `InputKind.CODE`. Callers up to version 0.1.2 compare modules by their bytes."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only that the files are remote."""

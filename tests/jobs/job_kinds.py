@@ -69,6 +69,7 @@ class JobKind:
     """A job of `count` items. `inputs` and `outputs` are as `read_files` returns them."""
 
     has_files = True
+    scheduled_advice = "may be switched off"
 
     def __init__(self, scratch, count):
         self.count, self._start, serial = count, scratch / "start", scratch / "serial"
@@ -181,6 +182,7 @@ class Render(JobKind):
 
 class NamedMap(JobKind):
     has_files = False
+    scheduled_advice = "cannot know"
 
     def __init__(self, scratch, count):
         super().__init__(scratch, count)

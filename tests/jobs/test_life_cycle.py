@@ -40,7 +40,7 @@ def submitter_killed(mesh, kind, shell):
 def scheduled_with_submitter_off(mesh, kind, shell):
     submitted = shell(kind.submit(shell.folder.name, '--at "$(date -d +25sec "+%F %T")"'))
     job = submitted.stdout.strip()
-    assert "may be switched off" in submitted.stderr and mesh.laptop.job(job)["state"] == "scheduled"
+    assert kind.scheduled_advice in submitted.stderr and mesh.laptop.job(job)["state"] == "scheduled"
     mesh.switch_off()
     mesh.wait_for_state(job, "completed", mesh.box)
     mesh.switch_on()

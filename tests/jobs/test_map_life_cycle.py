@@ -49,6 +49,8 @@ PLAIN = {
 class FileMap(JobKind):
     """Its folder also holds hidden files, which are sent only if something names or uses them."""
 
+    scheduled_advice = "cannot know"
+
     def __init__(self, scratch, peer, variables="", **parts):
         self._source, self._variables = PROGRAM.format(**PLAIN | parts), f"PEER={peer} {variables}"
         super().__init__(scratch, 10)

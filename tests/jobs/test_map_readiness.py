@@ -21,7 +21,7 @@ def reading(*calls, is_viewed=True, **more):
 @pytest.mark.parametrize(
     ("sent", "first", "with_views", "with_copies"),
     [
-        (WHOLE, None, "yes", "yes"),
+        (WHOLE, None, "no", "no"),
         (PARTIAL, None, "no", "no"),
         (OUTSIDE, None, "no", "no"),
         (WHOLE, reading(), "not yet", "not yet"),

@@ -204,3 +204,37 @@ def test_live_files_arrive_early_and_are_no_inputs(caller):
     """
     assert caller.run(source) == [0, 1]
     assert caller.run(source) == []
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_variables_that_only_a_child_process_reads_count(caller, method):
+    source = f"""
+        import multiprocessing
+        def ask_child(name):
+            with multiprocessing.get_context("{method}").Pool(1) as pool:
+                return pool.apply(os.getenv, [name])
+        if __name__ == "__main__":
+            show(meshwit.map(ask_child, ["RATE"], name="{method}", requires="home"))
+    """
+    assert [caller.print(source, f"RATE={rate}") for rate in "12"] == [["1"], ["2"]]
+
+
+def test_the_main_file_counts_if_a_call_runs_it(caller):
+    source = """
+        if sys.argv[1:]:
+            print("first", end="")
+        else:
+            show(meshwit.map(lambda n: os.popen(f"python main.py {n}").read(), [1], name="itself", requires="home"))
+    """
+    assert caller.print(source) == ["first"]
+    assert caller.print(source.replace("first", "second")) == ["second"]
+
+
+def test_values_are_saved_even_if_some_files_cannot_be(caller):
+    source = """
+        import pathlib
+        show(meshwit.map(lambda n: pathlib.Path(f"../{n}").write_text("abc"), [1], name="above", detach=True).result())
+    """
+    assert caller.print(source) == [3]
+    assert "outside" in caller.shell("meshwit result above --out copy", 1).stderr
+    assert [pickle.loads(file.read_bytes()) for file in caller.shell.folder.glob("copy/*.pickle")] == [[3]]

@@ -94,8 +94,9 @@ def await_protection(peer: ControlClient, job: str, *, is_scheduled: bool) -> No
             log_warning("sending the map ahead, with the files that its first calls use")
             is_reported = True
         time.sleep(POLL_S)
-    if await_standby(peer, job, log_warning) and is_scheduled:
-        log_warning("if this device is off at the start, calls get only the files of this folder, as they are now")
+    await_standby(peer, job, log_warning)
+    if is_scheduled and peer.call(f"jobs/{job}/sending", SendingView).stored:
+        log_warning("if this device is off at the start, calls get at most the files of this folder, as they are now")
 
 
 def _report_reading(message: str) -> None:

@@ -176,6 +176,7 @@ class MapSubmission:
             temporary_identity=locate(tempfile.gettempdir()).identity,
             source_packages=source_packages(),
             traces_inputs=True,
+            compares_code=True,
             live_paths=self.settings.live_paths,
             main_file=os.fsencode(main_file and os.path.realpath(main_file)),
         )
@@ -223,9 +224,8 @@ class MapSubmission:
             terms, files = add_map_folder(terms, self._inputs, self._mentioned, options, peer)
         details = MapDetails(
             files=files,
-            program=msgspec.structs.replace(
-                self._program, view=view, loaded_files=pack_loaded_files() if view else b""
-            ),
+            program=msgspec.structs.replace(self._program, loaded_files=pack_loaded_files() if view else b""),
+            view=view,
             packages=packages[0][0],
             reused=results[0][0] if results else "",
             function=self.function,

@@ -147,8 +147,7 @@ class DeliveryService:
 
     def describe_command(self, job: str) -> dict[str, str]:
         """Return the `command` and `folder` for the view of a job. Only its owner's devices know them."""
-        spec = self._replication.stored_jobs.specs.get(job)
-        terms = spec.delivery if spec else self.find_own_terms(job) if job.isascii() and job.isalnum() else None
+        terms = self._find_terms(job)
         return {"command": terms.command, "folder": display_path(terms.folder)} if terms and terms.is_private else {}
 
     def is_pending(self, job: str) -> bool:
@@ -218,7 +217,7 @@ class DeliveryService:
 
     def confirm(self, job: str, receipt: DeliveryReceipt) -> None:
         """Note that the results of a job have arrived, which lets them expire; or why they have not."""
-        if receipt.is_for_values:
+        if receipt.is_for_values or (receipt.is_for_values is None and self._is_map_with_folder(job)):
             self._post(f"delivered:{job}{_VALUES}", receipt.epoch)
             return
         if (pending := self._pending.get(job)) is not None:
@@ -342,7 +341,7 @@ class DeliveryService:
         if (spec.delivery and spec.delivery.may_expire) or self._engine.mesh.policy.is_expelled(spec.submitter):
             return True
         term = self._replication.term(spec.id)
-        has_values = spec.has_folder and spec.ticket.kind == JobKind.MAP
+        has_values = self._is_map_with_folder(spec.id)
         if term and has_values and self._find_posted_epoch(spec.id + _VALUES, spec.submitter) < term.epoch:
             return False
         return term is None or self._find_delivered_epoch(spec.id, spec.submitter) >= term.epoch
@@ -353,7 +352,17 @@ class DeliveryService:
 
     def _find_posted_epoch(self, job: str, submitter: PeerId) -> int:
         person_of, posted = self._engine.mesh.policy.person_of, self._bulletin.replica.read(f"delivered:{job}", int)
+        if posted.keys() - {submitter} and self._is_map_with_folder(job):
+            return posted.get(submitter, 0)  # a peer of version 0.1.2 posts this when it has fetched only the values
         return max((epoch for by, epoch in posted.items() if person_of(by).id == person_of(submitter).id), default=0)
+
+    def _find_terms(self, job: str) -> DeliveryTerms | None:
+        spec = self._replication.stored_jobs.specs.get(job)
+        return spec.delivery if spec else self.find_own_terms(job) if job.isascii() and job.isalnum() else None
+
+    def _is_map_with_folder(self, job: str) -> bool:
+        terms = self._find_terms(job)
+        return terms is not None and terms.kind == JobKind.MAP and terms.manifest is not None
 
     def _post(self, topic: str, value: object) -> None:
         with contextlib.suppress(ValueError):  # no room: the devices that store the job still know its term

@@ -42,8 +42,10 @@ def find_map_obstacle(sent: MapFiles, first: FirstCalls | None, *, has_views: bo
     """
     if sent.outside and (first is None or not has_views):
         return Obstacle(f"it names {display_path(sent.outside)}, which is not a relative path in its folder")
+    if first is None and sent.omitted:
+        return _ask_for_inputs("its calls may read", min(sent.omitted.values()))
     if first is None:
-        return _ask_for_inputs("its calls may read", min(sent.omitted.values())) if sent.omitted else Obstacle()
+        return Obstacle("no call has run here, so meshwit cannot know whether calls need more than its folder")
     if not first.reports:
         return Obstacle("no call has ended here yet, so the files that calls use are unknown", is_temporary=True)
     if reason := _find_device_use(first, has_views=has_views):

@@ -76,11 +76,12 @@ class DeliveryReceipt(msgspec.Struct, frozen=True):
 
     Attributes:
         is_for_values: it covers only the values of a map, and not the files that its calls have written.
+            Programs up to version 0.1.2 leave it out, and never write those files.
     """
 
     epoch: int = 0
     problem: str = ""
-    is_for_values: bool = False
+    is_for_values: bool | None = None
 
 
 class SendingView(msgspec.Struct, frozen=True):

@@ -91,7 +91,7 @@ class PythonJobs:
         if (parts := self._private.find(spec.origin)) is None or parts.environment is None:
             return
         tenant, setup = f"{spec.id}-{running.epoch}", running.folder_setup
-        program = replace(caller.program, tenant=tenant, environment=parts.environment.variables)
+        program = replace(caller.program, tenant=tenant, environment=parts.environment.variables, view=caller.view)
         is_present = spec.submitter == self._engine.me and os.path.isdir(program.folder)
         if not is_present:
             program = _describe_absent(program, caller, setup)
@@ -116,7 +116,7 @@ class PythonJobs:
             return Obstacle("its meshwit is older, and cannot give calls their files")
         running = next((job for job in engine.leader_service.jobs if job.id == spec.id), None)
         first = await self._read_first_calls(running, spec) if running and caller.files.runs_at_home else None
-        has_views = bool(caller.program.view) and all(map(self._deliveries.sending.can_share_software, standbys))
+        has_views = bool(caller.view) and all(map(self._deliveries.sending.can_share_software, standbys))
         return find_map_obstacle(caller.files, first, has_views=has_views)
 
     async def _read_first_calls(self, running: RunningJob, spec: JobSpec) -> FirstCalls:

@@ -6,6 +6,7 @@ import msgspec
 
 from meshwit.environments.descriptions import CallerPython, PackagePin
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.workspace.file_view.availability import CallerView
 
 
 class ReusedResults(msgspec.Struct, frozen=True):
@@ -39,12 +40,14 @@ class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
         packages: the hash of its `sent_packages`.
         reused: the hash of its `ReusedResults`; may be empty.
         files: None unless its folder was sent ahead.
+        view: that of `program`. It is stored apart, or a leader of version 0.1.2 would serve its own disk in it.
     """
 
     program: CallerContext
     packages: str
     reused: str
     files: MapFiles | None = None
+    view: CallerView | None = None
 
 
 class PackageSurvey(msgspec.Struct, frozen=True):

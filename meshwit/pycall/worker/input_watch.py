@@ -64,9 +64,9 @@ class InputWatch:
         own = *stores, scratch, os.path.dirname(os.__file__), *package_folders(), *meshwit.__path__
         self._ignored = tuple(os.path.join(str(folder), "") for folder in own)
         self._modules = str(scratch / MODULES)
-        self._folder = ""
+        self._folder = self._main_file = ""
         self._ledger, self._view = InputLedger(uuid.uuid4().hex[:16]), ViewedCalls.current
-        self._is_active = self._has_called = self._is_served = False
+        self._is_active = self._has_called = self._is_served = self._compares_code = False
         self._reports: CallReports | None = None
         self._busy: set[int] = set()
         self._sources: Mapping[str, bytes] = {}
@@ -90,7 +90,8 @@ class InputWatch:
         self._sources, self._is_served = calling["sources"], calling["serves_folder"]
         if self._folder:
             return
-        self._code_files.add(os.fsdecode(calling["main_file"]))
+        self._main_file, self._compares_code = os.fsdecode(calling["main_file"]), calling["compares_code"]
+        self._code_files.add(self._main_file)
         if calling["folder"] and calling["report"]:
             self._reports = CallReports(calling["report"], lambda: self._is_active)
         self._folder, self._is_active = os.path.join(os.getcwd(), ""), True
@@ -148,6 +149,8 @@ class InputWatch:
         with self._unobserved():
             if self._view is None:
                 self._note_unobservable()
+            elif any(map(sys.modules.__contains__, _SPAWNERS)):
+                self._note_child()
             inputs, outputs = self._take_audited()
             if self._view is not None and self._view.stamps:
                 stamps = msgspec.msgpack.decode(self._view.stamps, type=CallStamps)
@@ -168,6 +171,12 @@ class InputWatch:
         for path in self._mentioned - self._written - self._appended:  # for native code that raises no events
             if os.path.isfile(path):
                 self._note_read(InputKind.CONTENT, path)
+
+    def _note_child(self) -> None:
+        """Another process may read any variable, and may run the main file as it is on disk."""
+        self._read[InputKind.VARIABLE, ""] = ABSENT
+        if self._main_file not in self._executed:
+            self._code_files.discard(self._main_file)
 
     def _take_audited(self) -> tuple[set[CallInput], list[CallInput]]:
         written = {path: stamp_path(InputKind.CONTENT, path) for path in self._written}
@@ -227,10 +236,10 @@ class InputWatch:
 
     def _leave_to_view(self, event: str, arguments: tuple[Any, ...]) -> bool:
         """Return whether the view reports the files of an event, and if so note what it does not see."""
-        if event in PROGRAM_EVENTS:
-            self._read[InputKind.VARIABLE, ""] = ABSENT
+        if event in PROGRAM_EVENTS or event == "os.fork":
+            self._note_child()
             return True
-        if event in ("os.fork", CALL_BEGINS):
+        if event == CALL_BEGINS:
             return True
         if event == "exec" or event in _OPAQUE:
             return False
@@ -264,6 +273,9 @@ class InputWatch:
         if not path or path in self._executed or not os.path.isfile(path):
             return
         self._executed.add(path)
+        if not self._compares_code:
+            self._note_read(InputKind.CONTENT, path)
+            return
         self._code_files |= {path, os.path.realpath(path)}
         names = (name for name in self._sources if getattr(sys.modules.get(name), "__file__", None) == path)
         name = next(names, None)
