@@ -130,6 +130,29 @@ def test_half_written_checkpoint_never_arrives(desk, both, before, end):
     assert both.files() == {"out": None, "out/state": b"whole\0", "out/log": b"writing\n"}
 
 
+@pytest.mark.parametrize("removal", ["rm state", "mv state old"])
+def test_appending_after_a_removal_does_not_make_a_log(desk, both, removal):
+    fill(desk, both, {"state": b"whole\n"})
+    both(f"meshwit exec {AWAY} --live state '{removal}; exec >> state; echo half; exit 3'", 3)
+    assert both.files()["state"] == b"whole\n"
+    assert both.files()["state.partial"] == b"half\n"
+
+
+def test_log_is_not_repeated_when_a_checkpoint_is_sent_again(desk, both):
+    fill(desk, both, {"out": None})
+    saving = f"exec 3> out/state; head -c 1 /dev/zero >&3; echo one >> log; {WAIT}; echo two >> log; exec 3>&-"
+    command = f"{saving}; until [ -e end ]; do sleep 0.1; done"
+    process = both.start(f"meshwit exec {AWAY} --no-repeat --live log --live out '{command}'")
+    await_content(both, process, "log", b"one\n")
+    (both.folder / "out").chmod(0o555)
+    (both.folder / "go").touch()
+    await_content(both, process, "log", b"one\ntwo\n")
+    both("sleep 1; chmod 755 out; touch end")
+    both.finish(process)
+    assert both.files()["log"] == b"one\ntwo\n"
+    assert both.files()["out/state"] == b"\0"
+
+
 def test_runs_on_both_devices_share_a_log(both):
     both("each --no-repeat --live log 'ls; echo {} >> log; sleep 1.2; echo {} >> log' ::: a b c d e f")
     assert sorted(both.files()["log"].decode().split()) == sorted("abcdef" * 2)

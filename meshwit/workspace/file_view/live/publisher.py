@@ -68,6 +68,7 @@ class _LiveFile:
         since, signals: the time and the task's count of signals when the present version was begun.
         is_closed: a descriptor was closed after the last write, although others may be left.
         is_broken: that happened because its writer failed or was interrupted.
+        is_replacement: the task has removed an earlier version, which the caller still had when this one was begun.
     """
 
     node: ViewNode
@@ -77,11 +78,12 @@ class _LiveFile:
     signals: int = 0
     is_closed: bool = False
     is_broken: bool = False
+    is_replacement: bool = False
 
     @property
     def is_log(self) -> bool:
-        """Whether the task has done nothing but append to it."""
-        return self.node.content is not None and self.node.content.appended_from is not None
+        """Whether the task has done nothing but append to its path."""
+        return not self.is_replacement and self.node.content is not None and self.node.content.appended_from is not None
 
     @property
     def is_finished(self) -> bool:
@@ -191,8 +193,8 @@ class LivePublisher:
         if not node.links or node.is_retired or not self.covers(path := self._layer.locate(node)):
             return None
         if (known := self._files.get(path)) is None or known.node is not node:
-            file = _LiveFile(node)
-            if node.content and node.content.appended_from is not None and path not in self._removed:
+            file = _LiveFile(node, is_replacement=path in self._removed)
+            if node.content and node.content.appended_from is not None and not file.is_replacement:
                 file.target, file.sent = path, node.content.appended_from
             self._add(path, file)
         return path
@@ -256,13 +258,21 @@ class LivePublisher:
         if self.route is None:
             return
         packer, files = ContentPacker(self.route.store), {path: self._files[path] for path in sorted(paths)}
+        obsolete = self._with_partial & files.keys()
+        for path, file in list(files.items()):
+            # A message can fail halfway and is then repeated, so nothing may follow an append in it.
+            if file.target == path and stat.S_ISREG(file.node.mode):
+                self._send(self._describe(file, path, file.node.size, packer))
+                file.sent = file.node.size
+                self._pending.remove(path)
+                del files[path]
         # What was in a folder must go before a file can take the name of that folder.
         replaced = tuple(path + b"/" for path, file in files.items() if not file.node.is_folder)
         removed = sorted((path for path in self._removed if removes or path.startswith(replaced)), reverse=True)
         changes = {path: ABSENT_ENTRY for path in removed if path.startswith(replaced)}
         for path, file in files.items():
             changes |= self._describe(file, path, file.node.size, packer)
-        obsolete = self._with_partial & {*files, *removed}
+        obsolete |= self._with_partial.intersection(removed)
         changes |= {path + PARTIAL_SUFFIX: ABSENT_ENTRY for path in obsolete}
         self._send(changes | dict.fromkeys(removed, ABSENT_ENTRY))
         for path, file in files.items():
