@@ -181,3 +181,27 @@ def test_an_append_during_the_survey_counts_once(job, is_in_manifest):
     log.recapture(skipped=b"")
     state = job.fold(logged.change_set for logged in LogReader(log.file).read())
     assert b"".join(state.find(b"log").parts) == b"old\nnew\n"
+
+
+@pytest.mark.parametrize("changed", [b"out", b"out/raw", b"out/raw/x", b"out/a.key"])
+def test_late_capture_omits_ignored_files(job, changed):
+    write(job.home / ".meshwitignore", b"raw/\n*.key\n")
+    write(job.home / "out/raw/x", b"secret")
+    write(job.home / "out/a.key", b"secret")
+    write(job.home / "out/result", b"public")
+    log = ChangeLog(job.base / "home.log", job.home, job.store, may_omit=True)
+    log.append(LoggedSet(ChangeSet(changes=dict.fromkeys([changed, b"out/result"], PathEntry(EntryKind.APPENDED)))))
+    log.recapture(skipped=b"")
+    assert b"public" in log.file.read_bytes()
+    assert b"secret" not in log.file.read_bytes()
+
+
+@pytest.mark.parametrize(("named", "is_missed"), [(b"in", True), (b"in/b", True), (b"in/a", False)])
+@pytest.mark.parametrize("disturb", [os.remove, lambda file: write(file, b"longer")], ids=["unreadable", "changing"])
+def test_input_that_could_not_be_read_is_reported(job, disturb, named, is_missed):
+    write(job.home / "in/a", b"a")
+    write(job.home / "in/b", b"bb")
+    survey = ManifestSurvey(FolderManifest(os.fsencode(job.home.as_posix()), [b"in/a", named]), job.store, [], 100)
+    manifest = survey.take(lambda done, _: disturb(job.home / "in/b") if done == 1 else None)
+    assert manifest.entries[b"in/b"].kind is EntryKind.OMITTED
+    assert ("in/b" in survey.describe_unsent()) == is_missed

@@ -332,7 +332,8 @@ class JobFolders:
         earlier, is_incomplete = await leaders.evaluate(running, set_logging, setup)
         log = ChangeLog(setup.log, setup.folder, self._store, may_omit=True)
         # Only what is in a set counts as an output for `meshwit result --out`.
-        stamp = await asyncio.to_thread(log.capture, (os.fsencode(path) for path in earlier if not os.path.isabs(path)))
+        outputs = (os.fsencode(path) for path in earlier if not os.path.isabs(path))
+        stamp = await asyncio.to_thread(log.capture_late, outputs)
         survey = await asyncio.to_thread(ManifestSurvey, manifest, self._store, self._list_private(), self._find_room())
         taken = await asyncio.to_thread(survey.take, pace)
         await leaders.evaluate(running, recapture_changes, stamp)

@@ -8,10 +8,11 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import stat
 import struct
 import time
 import zlib
-from collections.abc import Container, Iterable, Iterator, Set
+from collections.abc import Callable, Container, Iterable, Iterator, Set
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +33,7 @@ from meshwit.workspace.entries import (
     content_size,
     stored_content,
 )
+from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.paths import parents, status_of
 
 FILE: Final = "changes"
@@ -204,17 +206,25 @@ class ChangeLog:
         extended = (path for path, change in changes.items() if change.kind is EntryKind.APPENDED)
         return [path for path in extended if (self.folder / os.fsdecode(path)).exists() and not self.has_written(path)]
 
-    def capture(self, paths: Iterable[bytes], *, is_incomplete: bool = False, withheld: Container[bytes] = ()) -> bytes:
+    def capture(
+        self,
+        paths: Iterable[bytes],
+        *,
+        is_incomplete: bool = False,
+        withheld: Container[bytes] = (),
+        is_ignored: Callable[[str], bool] = lambda _: False,
+    ) -> bytes:
         """Add a set with the present state of paths that were changed in the folder itself, and return its stamp.
 
         Args:
             withheld: files whose content must not leave the destination.
+            is_ignored: selects further paths to omit, as in `FolderListing`.
         """
         changes: Entries = {}
         waiting = list(dict.fromkeys(paths))
         for path in waiting:
             is_withheld = self._may_omit and path in withheld
-            changes[path] = PathEntry(EntryKind.OMITTED, is_file=True) if is_withheld else self._read(path)
+            changes[path] = PathEntry(EntryKind.OMITTED, is_file=True) if is_withheld else self._read(path, is_ignored)
             if changes[path].kind is EntryKind.FOLDER:
                 waiting += [path + b"/" + os.fsencode(name) for name in os.listdir(self.folder / os.fsdecode(path))]
             elif changes[path].kind is EntryKind.ABSENT:
@@ -226,19 +236,25 @@ class ChangeLog:
                 self.append(LoggedSet(change_set), changes)
         return change_set.stamp
 
+    def capture_late(self, paths: Iterable[bytes]) -> bytes:
+        """Act as `capture`, but obey the ignore file, since these paths may also hold what the job has not written."""
+        return self.capture(paths, is_ignored=FolderListing(self.folder, Audience.OWNER).is_ignored)
+
     def recapture(self, skipped: bytes) -> None:
         """Capture again what the sets so far have changed in the folder, except the set with this stamp.
 
         A manifest that was taken meanwhile may or may not include their effects, so an append could count twice.
         """
         sets = (logged.change_set for logged in LogReader(self.file).read() if logged.change_set.stamp != skipped)
-        self.capture(path for change_set in sets for path in change_set.changes if not path.startswith(b"/"))
+        self.capture_late(path for change_set in sets for path in change_set.changes if not path.startswith(b"/"))
 
-    def _read(self, path: bytes) -> PathEntry:
+    def _read(self, path: bytes, is_ignored: Callable[[str], bool]) -> PathEntry:
         file = self.folder / os.fsdecode(path)
         for _ in range(3):  # another task may be replacing it
             if (status := status_of(file)) is None:
                 return ABSENT_ENTRY
+            if is_ignored(os.fsdecode(path) + "/" * stat.S_ISDIR(status.st_mode)):
+                return describe_omitted(status)
             if self._may_omit and status.st_size > INLINE_BYTES_MAX and not self.has_room(status.st_size):
                 return describe_omitted(status)
             entry = read_entry(file, status, ContentPacker(self._store, INLINE_BYTES_MAX))

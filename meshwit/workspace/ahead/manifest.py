@@ -162,6 +162,7 @@ class ManifestSurvey:
 
     def __init__(self, earlier: FolderManifest, store: BlobSource, private: Iterable[Path], room: int) -> None:
         self.left_out: dict[bytes, int] = {}
+        self._unread: set[bytes] = set()
         self._earlier, self._store, self._room = earlier, store, room
         self._folder = Path(os.fsdecode(earlier.folder))
         self._private = {Path(os.path.realpath(folder)) for folder in private}
@@ -181,16 +182,18 @@ class ManifestSurvey:
         chosen, total, other = [], 0, 0
         for is_other, size, path, status in sorted(files):
             if total + size <= self._room and other + size * is_other <= OTHER_BYTES_MAX:
-                chosen.append((path, status))
+                chosen.append((path, status, is_other))
                 total, other = total + size, other + size * is_other
             elif not is_other:
                 self.left_out[path] = size
         done, results = 0, FileStore()
-        for path, status in chosen:
+        for path, status, is_other in chosen:
             file = self._file(path)
             is_result = self._earlier.protects_edits and results.was_saved(file)
             if not (is_result and results.classify(file, (-1, 0)) is Replaced.CHANGED):
                 entries[path] = self._reuse(path, status) or read_entry(file, status, packer)
+                if entries[path].kind is EntryKind.OMITTED and not is_other:
+                    self._unread.add(path)
             on_progress(done := done + status.st_size, total)
         return msgspec.structs.replace(self._earlier, entries=dict(sorted(entries.items())))
 
@@ -199,6 +202,8 @@ class ManifestSurvey:
         if left := self.left_out:
             files = f"{count_text(len(left), 'file')} of {size_text(sum(left.values()))}"
             return f"only {size_text(self._room)} can be sent ahead, without {files}, such as {display_path(min(left))}"
+        if self._unread:
+            return f"{display_path(min(self._unread))} could not be read completely, or changed while it was read"
         named = (path + b"/" * self._file(path).is_dir() for path in self._named - {b"."})
         ignored = (path for path in named if self._is_ignored(os.fsdecode(path)))
         first = min(ignored, default=None)
@@ -236,6 +241,8 @@ class ManifestSurvey:
                         if room[is_needed] > 0 and len(inside := self._scan(path)) <= room[is_needed]:
                             room[is_needed], may_send = room[is_needed] - len(inside), True
                             waiting.append((path + b"/", inside, is_named))
+                    if is_needed and not may_send:
+                        self._unread.add(path)
                 yield path, status, is_named, may_send
 
     def _scan(self, path: bytes) -> list[tuple[bytes, os.stat_result]]:
