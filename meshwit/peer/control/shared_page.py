@@ -22,7 +22,7 @@ from meshwit.files.atomic_write import write_private
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.access import PAGE, Access
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.browser.guest_access import filter_for_guest, guest_may
+from meshwit.peer.control.browser.guest_access import filter_for_guest, filter_for_viewer, guest_may
 from meshwit.peer.control.browser.uploads import GUEST_KEY
 from meshwit.peer.control.dashboard_shares import PageShare, Shares
 from meshwit.peer.control.http_server import ControlLimits, HttpServer, HttpSettings
@@ -278,6 +278,8 @@ class SharedJobs:
         share = self._access.share_of(scope)
         if share is not None and share.may == "steer":
             scope, send = {**scope, GUEST_KEY: share.name}, filter_for_guest(send, scope["path"], share.jobs)
+        elif share is not None and share.may == "look":
+            send = filter_for_viewer(send, scope["path"])
         if share is None or share.may == "all" or not _STARTING.fullmatch(scope["path"]):
             await self._app(scope, receive, send)
             return

@@ -97,6 +97,13 @@ def test_attack_exceeding_link_rights(served):
         assert visitor("GET", "/v1/shares")[0] == 403
 
 
+@pytest.mark.parametrize(("may", "shown"), [("look", ("", "")), ("all", ("solve --key 1", "/data"))])
+def test_view_link_gets_no_command_or_folder(served, may, shown):
+    served.jobs.known = [JobView(id="old", command="solve --key 1", folder="/data")]
+    _, [view] = Visitor(served.client.share_page("Ann", may))("POST", "/v1/find", {"like": "old"})
+    assert (view["command"], view["folder"]) == shown
+
+
 def test_attack_revoked_link(served):
     client = served.client
     ann, bob = Visitor(client.share_page("Ann", "all")), Visitor(client.share_page("Bob", "look"))

@@ -1,4 +1,4 @@
-"""What a link for submitting jobs may ask, and what it sees: its own jobs and nothing of the others."""
+"""Limits what shared links may ask and see. A link for submitting sees its own jobs and nothing of the others."""
 
 from __future__ import annotations
 
@@ -36,7 +36,25 @@ def filter_for_guest(send: Send, path: str, jobs: Container[str]) -> Send:
         "queue": lambda queue: {"jobs": keep_own_jobs(queue["jobs"]), "devices": []},
         "mesh": lambda mesh: mesh | {"pending": [], "notices": [], "offers": [], "home": ""},
     }
-    route, status = path.rpartition("/")[2], 0
+    route = path.rpartition("/")[2]
+    if route == "events":
+        return _edit_bodies(send, lambda body: _ABOUT_OTHERS.sub(b"", body))
+    return _edit_json(send, edits[route]) if route in edits else send
+
+
+def filter_for_viewer(send: Send, path: str) -> Send:
+    """Remove the commands and folders of jobs, which may hold secrets, from the only route that has them."""
+    if path != "/v1/find":
+        return send
+    return _edit_json(send, lambda views: [view | {"command": "", "folder": ""} for view in views])
+
+
+def _edit_json(send: Send, edit: Callable[[Any], object]) -> Send:
+    return _edit_bodies(send, lambda body: msgspec.json.encode(edit(msgspec.json.decode(body))))
+
+
+def _edit_bodies(send: Send, edit: Callable[[bytes], bytes]) -> Send:
+    status = 0
 
     async def send_filtered(message: Message) -> None:
         nonlocal status
@@ -44,13 +62,7 @@ def filter_for_guest(send: Send, path: str, jobs: Container[str]) -> Send:
         if "headers" in message:
             message = {**message, "headers": [each for each in message["headers"] if each[0] != b"content-length"]}
         elif status == 200 and (body := message.get("body")):
-            is_stream = route == "events"
-            body = (
-                _ABOUT_OTHERS.sub(b"", body)
-                if is_stream
-                else msgspec.json.encode(edits[route](msgspec.json.decode(body)))
-            )
-            message = {**message, "body": body}
+            message = {**message, "body": edit(body)}
         await send(message)
 
-    return send_filtered if route in (*edits, "events") else send
+    return send_filtered
