@@ -1,5 +1,7 @@
 """A job does not wait for a device that is still importing what a call needs, or fetching its files."""
 
+import shlex
+import shutil
 import tempfile
 from pathlib import Path
 
@@ -116,3 +118,14 @@ def test_one_idle_slot_recalls_one_of_two_stalled_runs():
         done = shell(f"export NET=$(readlink /proc/self/ns/net) S={signals}; each --local $S sh run ::: 1 2 3")
         assert done.stdout == shell("cksum < big").stdout * 3
         assert "waited for files while this device was idle" in done.stderr and "2 on d0" in done.stderr
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
+def test_a_recalled_recipe_is_cached():
+    with desk_of(2, "--slots", "1") as desk:
+        (shell := desk.shell("job"))("head -c 200M /dev/urandom > big")
+        (shell.folder / "Makefile").write_text("all: a b\na b:\n\tcksum < big > $@; sleep 5\n")
+        desk.caller.host.run(shlex.split("tc qdisc replace dev eth0 root tbf rate 20mbit burst 32kb latency 50ms"))
+        assert "waited for files" in shell("meshwit make -j --cache-by content").stderr
+        assert "2 on cache" in shell("rm a b; meshwit make -j --cache-by content").stderr
+        assert shell("cat a b").stdout == 2 * shell("cksum < big").stdout

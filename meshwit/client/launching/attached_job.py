@@ -238,7 +238,9 @@ class AttachedJob:
 
     def _check_outcome(self, outcome: SettledRun | RunCourse, relay: StreamRelay) -> None:
         if isinstance(outcome, RunCourse) and self._policy.has_home:
-            self._fall_back(relay, outcome.cause)
+            is_only_recalled = outcome.is_recalled and outcome.place is RunPlace.HOME and outcome.may_view
+            if not (is_only_recalled and self._options.cache):  # a local process would leave nothing in the cache
+                self._fall_back(relay, outcome.cause)
         elif isinstance(outcome, SettledRun) and not outcome.is_applied:
             self._fall_back(relay, f"had no valid attempt ({outcome.reply.error})")
 
