@@ -5,14 +5,14 @@ from __future__ import annotations
 from tests.file_view.user_hosts import Desk, desk_of
 
 WORKERS = 8
-COMMAND = "python -c 'import os, pandas, time; time.sleep(3); print(os.readlink(\\\"/proc/self/ns/net\\\"))'"
+COMMAND = "python -c 'import pandas'; sleep 3; hostname -I; :"
 
 
 def count_sent(desk: Desk, name: str, requires: str, workers: int) -> int:
     """Return the bytes that leave the caller while each of these workers imports pandas."""
     counter = ["cat", "/sys/class/net/eth0/statistics/tx_bytes"]
     before = int(desk.caller.host.run(counter))
-    hosts = desk.shell(name)(f'each --requires "{requires}" "{COMMAND}" ::: {{1..{workers}}}').stdout.split()
+    hosts = desk.shell(name)(f'each --requires "{requires}" "{COMMAND}" ::: {{1..{workers}}}').stdout.splitlines()
     if len(set(hosts)) != workers:
         raise RuntimeError(f"{len(set(hosts))} of {workers} workers took part")
     return int(desk.caller.host.run(counter)) - before
