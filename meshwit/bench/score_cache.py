@@ -29,7 +29,7 @@ FINGERPRINTS_MAX: Final = 8
 """A device has several: containers with their own quotas, several operating systems, versions of Python."""
 REFRESH_AFTER_S: Final = 7 * 24 * 3600.0
 REFRESH_DISTURBED_AFTER_S: Final = 3600.0
-"""For scores measured while other programs ran: soon, but without measuring a busy device all day."""
+"""Scores that were measured while other programs ran expire this soon. If lower, a busy device is measured all day."""
 _FILE_BYTES_MAX: Final = 1 << 20
 
 History = dict[str, list[Measured]]

@@ -265,7 +265,10 @@ def _open_closed_streams() -> None:
 
 
 def _buffer_output() -> None:
-    """With `PYTHONUNBUFFERED`, Python drops the rest of a write that Ctrl-Z or a full disk has cut short."""
+    """Give stdout a line buffer if it has none.
+
+    With `PYTHONUNBUFFERED`, Python drops the rest of a write that Ctrl-Z or a full disk has cut short.
+    """
     if isinstance(getattr(sys.stdout, "buffer", None), io.FileIO):
         encoding = sys.stdout.encoding
         sys.stdout = open(sys.stdout.fileno(), "w", buffering=1, encoding=encoding, closefd=False)  # noqa: SIM115

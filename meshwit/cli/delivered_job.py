@@ -66,7 +66,7 @@ def accept_as_delivered(client: ControlClient, view: JobView, *, quiet: bool) ->
 
 
 def write_folder(client: ControlClient, view: JobView, options: ResultOptions) -> None:
-    """For a script that has ended: make sure that its folder has its changes, or write them to `--out`."""
+    """Make sure that the changes of an ended script have reached its folder, or write them to `--out`."""
     me = client.mesh().me
     is_own = view.submitter_id in {me.id, *(member.id for member in client.peers() if member.own)}
     is_wanted = view.submitter_id == me.id or options.given_out is not None

@@ -109,7 +109,7 @@ class Stream(abc.ABC):
         self.repeatable = True
         """Whether sent calls may rerun in the successor; otherwise only unsent ones move."""
         self.shortcut: Shortcut | None = None
-        """For calls that are made alone, see `executor.direct_calls`. It ends with the stream."""
+        """Carries the calls that are made one at a time; see `executor.direct_calls`. It ends with the stream."""
         self.direct = 0
         """Extra calls served by its tasks that the leader has not counted."""
         self._carriers: WeakSet[Future[Any]] = WeakSet()

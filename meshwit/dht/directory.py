@@ -218,7 +218,7 @@ class Directory:
                 await NodeLookup(self.protocol, self._rng.randint(*bucket.range).to_bytes(20)).run()
 
     async def _bootstrap(self, rounds: int) -> None:
-        """Pings the contacts until some answer, then looks up the own id and an id in each distant part of the id
+        """Pings the contacts until some answer, then looks up the local id and an id in each distant part of the id
         space."""
         pause_s = self.settings.join_pause_s
         answered: list[Contact] = []

@@ -38,7 +38,7 @@ from meshwit.system import SYSTEM
 from meshwit.system.file_replacement import replace_with_same_content
 
 IN_USE_BYTES_MAX: Final = 20 * 10**9
-"""Of the blobs that running jobs have used, the newest are protected up to this size. If lower, a long job loses
+"""The newest blobs that running jobs have used are protected up to this size. If lower, a long job loses
 intermediate results; if higher, one that streams its data fills the disk."""
 _CHUNK_BYTES = 1 << 20
 SPARE_BYTES: Final = 1 << 30

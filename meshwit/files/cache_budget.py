@@ -23,9 +23,10 @@ from meshwit.system import SYSTEM
 DEFAULT_BYTES: Final = 50 * 10**9
 """Room for two environments with a CUDA stack beside the files of a large job."""
 BYTES_MIN: Final = 10**7
-"""With less, a file view loses its blocks before it has read them."""
+"""This is the smallest budget. With less, a file view loses its blocks before it has read them."""
 FREE_SHARE_MAX: Final = 0.5
-"""Of the disk space that would be free without the cache, so that tasks can still write their outputs."""
+"""The cache takes at most this share of the disk space that would be free without it, so that tasks can still write
+their outputs."""
 PRUNE_EVERY_S: Final = 3600.0
 PRUNE_GROWING_EVERY_S: Final = 300.0
 PRUNE_EVERY_SHARE: Final = 0.02

@@ -20,7 +20,7 @@ from meshwit.lazy import lazy_module
 _tempfile = lazy_module("tempfile")
 
 CHUNK_BYTES: Final = 64 * 1024
-"""Of each stream, in one answer."""
+"""One reply carries at most this much of each stream."""
 STREAM_NAMES: Final = ("stdout", "stderr")
 ANNOUNCERS: Final[list[Callable[[bytes], None]]] = []
 """A worker process adds the way to pass the encoded `ProgramFiles` to its peer."""
@@ -43,7 +43,7 @@ class OutputCursor(msgspec.Struct, frozen=True):
     attempt: str = ""
     offsets: tuple[_Offset, _Offset] = (0, 0)
     control: ProgramControl | None = None
-    """For that attempt, from its caller."""
+    """Carries the stdin and signals that the caller sends to this attempt."""
 
 
 class OutputChunk(msgspec.Struct, frozen=True):

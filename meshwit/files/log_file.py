@@ -17,7 +17,7 @@ class LogFile(io.TextIOBase):
     """Replaces stdout and stderr. Never raises: a full disk must not stop a peer.
 
     Args:
-        path: the newer file; texts are appended to it.
+        path: the newer file; messages are appended to it.
         bytes_max: limit for each file.
     """
 

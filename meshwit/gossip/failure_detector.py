@@ -4,7 +4,7 @@ A claim with a higher incarnation overrides; at equal incarnations LEFT override
 ALIVE. Only a member raises its own incarnation. These rules are ours, beyond SWIM and Lifeguard:
 
 - No peer declares another dead by the clock alone: one of its own probes must have failed since the suspicion.
-- A member that answered this peer lately does not become suspect or dead by claims of others: it is told, and refutes.
+- A member that answered this peer lately does not become suspect or dead by others' claims: it is warned, and refutes.
 - A member at another site is alive while its link is: probes can wait behind data for many seconds.
 - A linked member whose operating system acknowledges pings is late, not dead, for up to `late_s`.
 - A closed connection followed by a refused one means death at once.
@@ -141,7 +141,7 @@ class FailureDetector:
         return False
 
     def _refute(self, claim: MemberClaim, sender: PeerId, now: float) -> None:
-        """Refutes a claim about this peer: raises its incarnation above the claim's, and tells the sender first."""
+        """Refutes a claim about this peer: raises its incarnation above the claim's, and notifies the sender first."""
         state = self.state
         if claim.incarnation > max(state.incarnation, state.wall_ms(now)) + LEAP_MAX:
             state.misbehaved(sender, f"an incarnation {claim.incarnation} of ours")

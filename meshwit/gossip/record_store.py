@@ -23,7 +23,7 @@ SHARED_PREFIXES: Final = ("mesh:", "expel:")
 ITEM_BYTES: Final = 136
 DIGEST_BYTES: Final = 8
 AWAITED_MAX: Final = 256
-FOREIGN_MAX: Final = 3
+REMOTE_VERSIONS_MAX: Final = 3
 """How many of our own records per topic may arrive from elsewhere before we assume another device has our key."""
 RECLAIM_EVERY_S: Final = 10.0
 """Interval between records that override those of a device with the same key."""
@@ -68,7 +68,7 @@ class RecordStore:
         self._joined = joined
         self._version = 0
         self._reclaim_at = 0.0
-        self._foreign: dict[str, int] = {}
+        self._remote_versions: dict[str, int] = {}
         """Per topic, how many received records have our key but were not made in this run."""
         self._own_digest: bytes | None = None
         self._shared_digest: bytes | None = None
@@ -203,8 +203,8 @@ class RecordStore:
         A few such records can also come from an earlier run, if the clock was set back since.
         """
         if record.version > self.state.wall_ms_at_start:
-            self._foreign[record.topic] = self._foreign.get(record.topic, 0) + 1
-        return self._foreign.get(record.topic, 0) > FOREIGN_MAX
+            self._remote_versions[record.topic] = self._remote_versions.get(record.topic, 0) + 1
+        return self._remote_versions.get(record.topic, 0) > REMOTE_VERSIONS_MAX
 
     def _accept_member(self, record: Record, sender: PeerId, now: float) -> None:
         owner = record.owner

@@ -16,7 +16,8 @@ from meshwit.model.ids import PeerId, id_bytes
 
 SECOND_MS: Final = 1000
 FEW_MEMBERS: Final = 16
-"""With more, the traffic that late answers cause can itself keep a mesh overloaded."""
+"""False alarms count only in a mesh with more members. There, the traffic that late replies cause can itself keep the
+mesh overloaded."""
 LOST_BEFORE_LINK: Final = 3
 """Consecutive probes answered only over the link, after which the link replaces datagrams."""
 

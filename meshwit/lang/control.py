@@ -125,7 +125,7 @@ class ApplyEach(msgspec.Struct, frozen=True):
     arrow: Arrow
     items: Sequence[Any]
     takes_cells: bool = False
-    """For a table in columns, it may be resumed with `ColumnCells` instead."""
+    """Whether it may be resumed with `ColumnCells` instead of a list, if the items are a table in columns."""
 
 
 class Spread(msgspec.Struct, frozen=True):

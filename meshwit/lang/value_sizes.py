@@ -66,7 +66,7 @@ def shallow_items(value: Any) -> int:
 def size_of(values: Any, *, sampled: bool = False) -> ValueSize:
     """The size of all values with what they contain, each counted once. Builds lazy values.
 
-    With `sampled`, a long table is estimated from some of its rows; use it for new values, which share no rows.
+    With `sampled`, a large table is estimated from some of its rows; use it for new values, which share no rows.
     """
     total = array_bytes = 0
     seen: set[int] = set()

@@ -43,7 +43,10 @@ class NamedProgram(NamedTuple):
 
 
 class ScriptDetails(msgspec.Struct, frozen=True):
-    """`out` is the folder for the results that are files, or empty; `only` names those that are wanted."""
+    """Says where a script's results are delivered.
+
+    `out` is the folder for the results that are files, or empty; `only` names those that are wanted.
+    """
 
     out: bytes = b""
     only: list[str] = []

@@ -11,7 +11,7 @@ from meshwit.model.outsiders import WorkKind
 Audience = Literal["partners", "anybody"]
 LendWhen = Literal["idle", "always"]
 SPACE_BYTES_MIN: Final = 128 << 20
-"""For memory and for disk."""
+"""A device must lend at least this much memory, and as much disk space."""
 MBIT_MIN: Final = 5.0
 """At less, the pause after one frame looks like a dead link."""
 _Bytes = Annotated[int, msgspec.Meta(ge=0, le=2**62)]

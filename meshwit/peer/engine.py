@@ -85,7 +85,7 @@ class PeerSettings(msgspec.Struct, frozen=True):
 
     Attributes:
         workers: worker processes; None for one per usable core.
-        roots: folders that activities of own jobs may read and write, unless a job names others.
+        roots: folders that activities of local jobs may read and write, unless a job names others.
         blobs: folder of the blob store; None for the user's cache.
         task_time_limit_s: limit for one task if neither script nor activity sets one.
         task_memory_max_bytes: limit for the memory of one task; None for nine tenths of the device's.

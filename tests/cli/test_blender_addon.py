@@ -24,7 +24,7 @@ bpy.ops.ed.undo_push(message="edit")
 assert bpy.ops.render.meshwit() == {"FINISHED"} and not bpy.ops.render.meshwit.poll()
 while meshwit_render.RUNNING.look():
     time.sleep(0.1)
-print("TOLD", meshwit_render.RUNNING.told)
+print("TOLD", meshwit_render.RUNNING.message)
 print("FRAMES", *sorted(meshwit_render.RUNNING.frames))  # they come in any order
 """
 

@@ -37,7 +37,7 @@ app = CommandLine()
 
 POLL_S: Final = 0.3
 SEEN_CHARS: Final = 8_000
-"""Of each stream; more than the tail that a leader keeps."""
+"""This much of each stream is remembered as printed. It must exceed the tail that a leader keeps."""
 
 
 @app.command()

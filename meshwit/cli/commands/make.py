@@ -20,7 +20,10 @@ app = CommandLine()
 
 
 class MakeCommand(ProgramCommand):
-    """Its own options can stand anywhere before `--`. All other words are make's."""
+    """Parses the command line of `meshwit make`.
+
+    Its own options can stand anywhere before `--`. All other words are make's.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments."""

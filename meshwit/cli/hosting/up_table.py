@@ -87,7 +87,7 @@ def format_offers(offers: Sequence[OfferView]) -> list[str]:
 
 
 def format_other_meshes(mesh: MeshView) -> str:
-    """`also near, another mesh: anna@den`; a peer that is alone is told how to join it."""
+    """Describe other meshes nearby, as in `also near, another mesh: anna@den`, and how a lone peer can join them."""
     names = list(dict.fromkeys(sanitize_name(name) for name in mesh.other_meshes))
     listed = ", ".join(names[:OTHERS_SHOWN_MAX]) + (", ..." if len(names) > OTHERS_SHOWN_MAX else "")
     many = "another mesh" if len(names) == 1 else f"{len(names)} other meshes"

@@ -23,7 +23,7 @@ from meshwit.client.launching import launcher
 
 VARIABLE: Final = "GPATH"
 PREFIX: Final = "meshwit-make-"
-"""Of the hook's folder."""
+"""The name of the hook's folder begins with this."""
 POSIX_SHELLS: Final = ("sh", "bash", "dash", "ash", "ksh", "mksh", "zsh")
 _SHELL_WORDS: Final = (*POSIX_SHELLS, "env", "perl", "python", "python3", "python3.%")
 _SHELL_OPTIONS: Final = "-e -u -o -E -eu -ue -eo -uo -euo -ueo -Eeuo -eEuo pipefail errexit nounset --norc --noprofile"
@@ -36,7 +36,8 @@ exec {line} "$@"
 import os, sys
 os.execv({words[0]!a}, {words!a} + sys.argv[1:])
 """
-"""For shells and Python; Perl obeys the first line. A shell changes variables, so it saves those that it was given."""
+"""The script is valid in shells and in Python, and Perl obeys its first line. A shell changes variables, so the script
+saves those that it was given."""
 _LAUNCH: Final = (
     "import os, sys; sys.path.append(sys.argv[1]); import launcher; "
     "launcher.use_server(sys.argv[2], sys.argv[3:]); launcher.become(sys.argv[3:], os.environ)"
@@ -49,7 +50,9 @@ _OF_SHELL: Final = re.compile(
 
 
 class MakeHook:
-    """In an empty private folder whose path needs no quotes. Raises OSError.
+    """Writes the script through which make starts its recipes.
+
+    It goes into an empty private folder whose path needs no quotes. Raises OSError.
 
     Attributes:
         address: of the socket to which launchers connect.
@@ -70,7 +73,7 @@ class MakeHook:
         return {**variables, VARIABLE: variables.get(VARIABLE, "") + self._code}
 
     def remove_from(self, variables: Mapping[str, str]) -> dict[str, str]:
-        """The reverse."""
+        """Return the variables without what `add_to` has added."""
         plain = dict(variables)
         if rest := plain.pop(VARIABLE, "").replace(self._code, ""):
             plain[VARIABLE] = rest

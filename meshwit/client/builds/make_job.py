@@ -32,7 +32,8 @@ from meshwit.requirements.resources import NO_RESOURCES
 from meshwit.system import SYSTEM
 
 JOBS_PER_SLOT: Final = 6
-"""For `-j` without a number. Recipes that wait keep the slots busy, and cost only a small process each."""
+"""A `-j` without a number allows this many recipes per slot. Those that wait keep the slots busy, and cost only a small
+process each."""
 FORWARD_S: Final = 0.3
 """make has usually received a signal too, and a second one would end it before it has deleted unfinished targets."""
 _UNLIMITED: Final = re.compile(r"-[BdeikLnpqrRsStw]*j|--jobs")

@@ -19,7 +19,7 @@ COMPILE_WITHIN_S: Final = 1800.0
 
 
 class PreprocessedBuild:
-    """Thread-safe. Raises PeerError and ValueError."""
+    """A build that sends preprocessed source to other devices. Thread-safe. Raises PeerError and ValueError."""
 
     def __init__(self, streams: RunStreams) -> None:
         self._streams = streams

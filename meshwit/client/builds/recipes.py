@@ -29,7 +29,7 @@ _OF_THIS_PROCESSOR: Final = re.compile(r"(arch|tune|cpu)=native|-xHost")
 _PARALLELISM: Final = re.compile(r"(^|(?<!\\) )(-j\d*|--jobserver-\S+)(?= |$)")
 _NOT_PASSED: Final = (SLOT_VARIABLE, "MAKE_TERMOUT", "MAKE_TERMERR")
 _SET_BY_SHELLS: Final = ("OLDPWD", "SHLVL", "_")
-"""They tell how make was started. A step gets those of the job, so that its command is the same in every terminal."""
+"""These variables describe how make was started. A step gets the job's, so its command is the same in any terminal."""
 
 
 class StepKind(enum.Enum):

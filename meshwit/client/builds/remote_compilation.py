@@ -31,7 +31,8 @@ _READS_FILES: Final = (b".incbin", b"__TIMESTAMP__", b"__BASE_FILE__", b"__INCLU
 _PRAGMA: Final = re.compile(
     rb'(pop_macro)|[pP]ragma[\s("]+(?:GCC\s+(?=target|optimize|poison))?(omp|acc|message|redefine_extname|poison|target|optimize)'
 )
-"""With `-fdirectives-only`, gcc loses what `pop_macro` restores, and the pragmas that expand or define macros."""
+"""Matches the pragmas that need special care. With `-fdirectives-only`, gcc loses what `pop_macro` restores, and the
+pragmas that expand or define macros."""
 _CHANGES_MACROS: Final = frozenset({b"target", b"optimize"})
 """In C, these define macros such as `__AVX2__` only when gcc also compiles."""
 _PRECOMPILED: Final = "a precompiled header"

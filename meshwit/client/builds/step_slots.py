@@ -18,7 +18,7 @@ SHORT_S: Final = 0.05
 """Sending a step away costs this device about half as much."""
 SAMPLES: Final = 8
 ENDING_SHARE: Final = 0.8
-"""With fewer open steps than this share of their peak, the build tool has no further ones ready."""
+"""The build tool is taken to have no further steps ready once the open ones fall below this share of their peak."""
 RECHECK_S: Final = 0.25
 LOCAL_WAIT_S: Final = 10.0
 """A step that must run here then starts without a slot, in case those that have one are waiting for it."""
@@ -36,7 +36,10 @@ class StepClaim:
 
 
 class StepSlots:
-    """Thread-safe. `count_away` returns the current number of slots on other devices."""
+    """Decides where and when each step of a build starts.
+
+    Thread-safe. `count_away` returns the current number of slots on other devices.
+    """
 
     def __init__(self, here: int, count_away: Callable[[], int]) -> None:
         self._here_max, self._count_away = here, count_away
@@ -47,7 +50,7 @@ class StepSlots:
         self._seconds: defaultdict[Hashable, deque[float]] = defaultdict(lambda: deque(maxlen=SAMPLES))
         self._started_here_at, self._claims_peak = 0.0, 0
         self._free_away: list[float] = []
-        """For each free slot on another device, how long its last step took."""
+        """Holds the duration of the last step of each free slot on another device."""
 
     @property
     def is_idle_here(self) -> bool:

@@ -64,9 +64,9 @@ ANSWER_TIMEOUT_S: Final = 5.0
 _ENVIRONMENT_BYTES_MAX: Final = 60_000
 """A request has 64 KiB at most."""
 LONG_TIMEOUT_S: Final = 60.0
-"""For requests that search the network or wait for other peers."""
+"""Requests that search the network or wait for other peers may take this long."""
 MEASURE_TIMEOUT_S: Final = 300.0
-"""For measuring the device or an activity, including measurements that are already running."""
+"""Measuring the device or an activity may take this long, including the wait for earlier measurements."""
 
 
 class NoAnswerError(PeerError):

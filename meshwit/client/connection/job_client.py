@@ -307,10 +307,10 @@ def make_first_message(
         CodecError: an argument cannot be encoded.
     """
     header, buffers = codec.encode(list(arguments))
-    crossing = [bytes(each) for each in buffers]
+    serialized = [bytes(each) for each in buffers]
     if kind is Submit:
         fields["surroundings"] = current_environment()
-    return kind(arguments=header, buffers=crossing, roots=[str(root.absolute()) for root in roots], **fields)
+    return kind(arguments=header, buffers=serialized, roots=[str(root.absolute()) for root in roots], **fields)
 
 
 # --- the connection ----------------------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ from meshwit.programs.templates import Template
 from meshwit.system import SYSTEM
 
 DEFAULT_PART_BYTES_MAX: Final = 2**26
-"""For `--pipepart` without `--block`. The blocks of all open runs are in memory."""
+"""Limits a block of `--pipepart` unless `--block` is given, because the blocks of all open runs are in memory."""
 
 
 class CommandInputs:

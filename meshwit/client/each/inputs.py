@@ -18,7 +18,8 @@ SEPARATORS: Final = (":::", ":::+", "::::", "::::+")
 COMMAND_BYTES_MAX: Final = 120_000
 """Linux allows 128 KiB for one argument, and the shell gets a command as one."""
 FILLED_BYTES_MAX: Final = 30_000
-"""For `-X`. Any device may get the command, and Windows allows 32,767 characters with the program's path."""
+"""`-X` fills a command up to this size. Any device may get the command, and Windows allows 32,767 characters with the
+program's path."""
 _BLANKS: Final = " \t\n\r\f\v"
 Record: TypeAlias = Sequence[str]
 

@@ -95,7 +95,10 @@ class _LiveRun:
 
 
 class LivePrinter(RunPrinter):
-    """With `keep_order`, only the run whose turn it is prints while it runs. Thread-safe."""
+    """Prints the output of runs as it arrives, and the rest when they end.
+
+    With `keep_order`, only the run whose turn it is prints while it runs. Thread-safe.
+    """
 
     def __init__(
         self, store: BlobSource, *, keep_order: bool, tag: Template | None, commands: bool, by_line: bool

@@ -21,7 +21,7 @@ from meshwit.workspace.entries import Content, open_content
 
 FAILURES_SHOWN: Final = 5
 WARNINGS_SHOWN: Final = 5
-"""For each kind; the job's log has the others."""
+"""This many warnings of each kind are printed. The job's log has the others."""
 
 
 def print_message(message: str) -> None:

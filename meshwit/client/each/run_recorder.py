@@ -34,7 +34,10 @@ class StudyTable(NamedTuple):
 
 
 class RunRecorder:
-    """For the current directory; with `resumes`, tables keep their rows. Raises OSError and ValueError."""
+    """Records ended runs in files, whose names are relative to the current directory.
+
+    With `resumes`, tables keep their rows. Raises OSError and ValueError.
+    """
 
     def __init__(
         self, files: RecordFiles, store: BlobSource, *, resumes: bool, syntax: FieldSyntax | None = None

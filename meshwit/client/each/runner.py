@@ -56,7 +56,7 @@ from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 AHEAD_PER_SLOT: Final = 64
 """Runs submitted ahead. Fewer leave slots idle between short runs; more read files long before they are needed."""
 AHEAD_BYTES_MAX: Final = 500_000_000
-"""With more unfinished input, each slot has only one run waiting."""
+"""Once the inputs of unfinished runs exceed this size, each slot has only one run waiting."""
 AHEAD_BORROWING: Final = 4096, 10 * AHEAD_BYTES_MAX
 """Both limits with lenders, whose runs stay unfinished until their batch has been verified."""
 POLL_S: Final = 0.1

@@ -29,7 +29,10 @@ _VARIABLE: Final = "MESHWIT_EACH_RESUMED"
 
 
 class SavedCommand(msgspec.Struct, frozen=True):
-    """`arguments` follow `meshwit`; `text` is the command of the runs. `runs` have their numbers and values."""
+    """A command line that is stored so that its job can be resumed.
+
+    `arguments` follow `meshwit`; `text` is the command of the runs. `runs` have their numbers and values.
+    """
 
     arguments: list[bytes]
     folder: bytes

@@ -34,7 +34,7 @@ TIMED_OUT: Final = 124
 
 
 class StreamRelay:
-    """For one command. Methods raise OSError.
+    """Relays the stdin, output and signals of one command, across all its attempts. Methods raise OSError.
 
     Args:
         is_live: print before the attempt is known to count.

@@ -13,7 +13,7 @@ from meshwit.pycall.caller_state.state_capture import is_own_file
 
 
 class ScriptImports:
-    """Raises OSError, and ValueError if the script has a syntax error.
+    """Finds what a script imports. Raises OSError, and ValueError if the script has a syntax error.
 
     Attributes:
         packages: the installed top-level modules that are imported anywhere, and missing ones that the script needs.

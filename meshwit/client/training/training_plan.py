@@ -27,7 +27,7 @@ class TrainingPlan(msgspec.Struct, frozen=True):
 
     @property
     def resources(self) -> Resources:
-        """Of one process."""
+        """The resources that each process takes."""
         needs = parse_needs(self.options)
         return needs.resources if needs else NO_RESOURCES
 

@@ -23,7 +23,8 @@ from meshwit.workspace.folder_listing import LISTED_MAX, SMALL_FILE_BYTES, Folde
 from meshwit.workspace.paths import link_destination
 
 UNNAMED_BYTES_MAX: Final = 10**9
-"""For the files that nothing names. More would delay the start for data that the script may never read."""
+"""Files that nothing names are sent up to this total size. More would delay the start for data that the script may
+never read."""
 UNNAMED_FILES_MAX: Final = 5000
 _SETTINGS: Final = (".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".conf")
 

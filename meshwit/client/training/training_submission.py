@@ -117,11 +117,11 @@ def _list_outside(script: TrainingScript, plan: TrainingPlan, links: list[str]) 
     for text in (*script.strings, *variables, *plan.local):
         path = os.path.expanduser(text) if text.startswith("~/") else text
         if text in plan.local:
-            is_foreign = not os.path.isabs(path)
+            is_unsent = not os.path.isabs(path)
         else:
             is_outside = (os.path.isabs(path) or path.startswith("../")) and len(parts := Path(path).parts) > 1
-            is_foreign = (
+            is_unsent = (
                 is_outside and os.path.lexists(Path(*parts[:2])) and not any(map(Path(path).is_relative_to, own))
             )
-        if is_foreign:
+        if is_unsent:
             yield text

@@ -1,1 +1,1 @@
-"""Long tables that stay in columns while a script filters, groups and aggregates them."""
+"""Large tables that stay in columns while a script filters, groups and aggregates them."""

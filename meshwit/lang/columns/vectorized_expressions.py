@@ -35,7 +35,7 @@ CompileApart: TypeAlias = Callable[[ir.Expression, Meter, OnWarning], Code]
 _Evaluating: TypeAlias = Generator[Any, Any, ColumnCells]
 _CALLS_PER_TURN: Final = 4096
 _OPERATION_ROWS_MIN: Final = 128
-"""For fewer rows, preparing an operation takes longer than building them."""
+"""An operation is vectorized from this many rows on. Building fewer rows is faster than preparing it."""
 _AXES_MAX: Final = 31
 """The limit of NumPy 1."""
 _NUMBER_TYPES: Final = frozenset(("Object", "Int", "Long", "Double"))

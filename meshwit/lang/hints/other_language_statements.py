@@ -50,7 +50,7 @@ class ForeignStatements(ExpressionParser):
                 self.skip_block()
         raise BrokenStatementError
 
-    def foreign_collection(self) -> int:
+    def other_language_collection(self) -> int:
         """The token after the type in `List<int>:xs` or `int[] xs`, if one starts here; otherwise 0."""
         kinds, texts, pos = self.kinds, self.texts, self.pos
         closer = ">" if kinds[pos + 1] == "<" else "]"

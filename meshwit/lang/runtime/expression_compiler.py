@@ -69,7 +69,7 @@ class ExpressionCompiler:
     """Compiles expressions."""
 
     def __init__(self, offer: Offer, calls: CallCompiler, warnings: RunWarnings, meter: Meter | None = None) -> None:
-        """With a meter, operations on large values count as steps. Tasks in worker processes have a time limit."""
+        """A meter counts operations on large values as steps. Tasks in worker processes have a time limit."""
         self.offer = offer
         self.calls = calls
         self.warnings = warnings

@@ -131,13 +131,13 @@ def _needs_leader(activity: Activity) -> bool:
 
     One with its own requirements or limits is better scheduled separately, and may never be reached.
     """
-    foreign = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
+    is_plugin_control = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
     is_tied = activity.local and not activity.takes_sent_files
     of_leader = is_tied or activity.once or activity.leader or activity.parallel
     requires = activity.requires and not activity.runs_program
     special = requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
     scarce = activity.gpus or activity.gpu_memory_bytes or activity.resources
-    return bool(of_leader or foreign or special or scarce)
+    return bool(of_leader or is_plugin_control or special or scarce)
 
 
 def _whole_job(script: ir.CompiledScript, call: ir.InvokeJob) -> ir.RunJob | None:

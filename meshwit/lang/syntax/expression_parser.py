@@ -31,7 +31,7 @@ RANKS |= {"in": 4} | dict.fromkeys("+-", 5) | dict.fromkeys("*/%", 6)
 _RELATIONAL = RANKS["<"]
 
 _OPERATOR_WORDS = {"and": "&&", "or": "||", "AND": "&&", "OR": "||"}
-_FOREIGN_VALUES = {
+_OTHER_LANGUAGE_VALUES = {
     **dict.fromkeys(("null", "Null", "None", "nil", "nullptr", "undefined"), "NULL"),
     **dict.fromkeys(("True", "TRUE"), "true"),
     **dict.fromkeys(("False", "FALSE"), "false"),
@@ -93,7 +93,7 @@ class ExpressionParser(CallParser):
             following = self.kinds[pos + 1]
             if following == "(" or following == ".":
                 node = self._parse_name()
-            elif self.texts[pos] in _FOREIGN_VALUES or self.texts[pos] == "not":
+            elif self.texts[pos] in _OTHER_LANGUAGE_VALUES or self.texts[pos] == "not":
                 return self._recover_keyword()
             else:
                 self.pos = pos + 1
@@ -252,7 +252,7 @@ class ExpressionParser(CallParser):
         pos = self.pos
         word, span = self.texts[pos], self.span(pos)
         if word != "not":
-            meant = _FOREIGN_VALUES[word]
+            meant = _OTHER_LANGUAGE_VALUES[word]
             self.report("WIT135", f"`{word}` is written `{meant}` here", span, f"did you mean `{meant}`?")
             self.pos = pos + 1
             return LiteralNode(CONSTANTS[meant], span)

@@ -27,7 +27,7 @@ from meshwit.lang.syntax.tree import (
     VariableNode,
 )
 
-_FOREIGN_STARTS = frozenset({"else", "Else", "for", "For", "return", "Return", "do", "Do"})
+_OTHER_LANGUAGE_STARTS = frozenset({"else", "Else", "for", "For", "return", "Return", "do", "Do"})
 _HEADS = {
     name.lower(): name
     for name in (
@@ -159,9 +159,9 @@ class StatementParser(ForeignStatements):
                 return self._parse_declaration()
             if following == "=":
                 return self._parse_assignment()
-            if following in ("<", "[") and (end := self.foreign_collection()):
+            if following in ("<", "[") and (end := self.other_language_collection()):
                 return self._finish_declaration(*self.report_collection_type(end))
-            if self.texts[pos] in _FOREIGN_STARTS:
+            if self.texts[pos] in _OTHER_LANGUAGE_STARTS:
                 self._recover_other_syntax()
             elif following in _ARITHMETIC:
                 self.refuse_shorthand()

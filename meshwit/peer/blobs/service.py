@@ -40,7 +40,7 @@ from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.blobs.transfers import BlobTransfers
 
 THREADS: Final = 3
-"""For files and hashes: while one hashes a large file, two remain for chunks."""
+"""These threads read, write and hash files. While one hashes a large file, two remain for chunks."""
 SEND_AGAIN_S: Final = 0.05
 SEND_TRIES_MAX: Final = 40
 DIALS_MAX: Final = 3

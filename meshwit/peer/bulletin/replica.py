@@ -27,7 +27,8 @@ BUCKETS: Final = 256
 REPAIR_EVERY_S: Final = 15.0
 FEW_LINKS: Final = 16
 LINKS_PER_TURN: Final = 2
-"""With more than `FEW_LINKS`, news goes to this many links at a time. Most have it from its author or another relay."""
+"""A peer with more than `FEW_LINKS` links sends news to this many at a time. Most recipients already have it from its
+author or another relay."""
 RECORDS_PER_MESSAGE: Final = 48
 """Even the largest records then fit into one frame."""
 AUTHOR_BYTES_MAX: Final = 8 * 1024 * 1024

@@ -218,7 +218,7 @@ class JobRun(Protocol):
 
     @property
     def notice(self) -> str:
-        """For a job that was just scheduled: when it starts, and whether this device must be on."""
+        """A message that says when a newly scheduled job starts, and whether this device must be on."""
 
     async def pause(self) -> None:
         """Start no new tasks."""

@@ -68,7 +68,7 @@ class HttpSettings(uvicorn.Config):
     """Settings without logs, without signals, and without trust in a proxy."""
 
     def __init__(self, app: Guard, limits: ControlLimits, certificate: Path | None = None) -> None:
-        """With a certificate, a PEM file with its key, connections are encrypted."""
+        """Connections are encrypted if there is a `certificate`, which is a PEM file that includes its key."""
         super().__init__(
             app,
             ssl_certfile=certificate,

@@ -80,7 +80,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
         on_end: what the peer does at the end, see `job_ends`.
         surroundings: of the command, for the job's activities on this device.
         takes_fragments: the client knows `Fragment`.
-        brief: the beginnings of long values will do, see `job_socket`.
+        brief: large values may be truncated; see `job_socket`.
         late_delivery: send the job ahead if it turns out to be long, and then deliver its values like this.
     """
 

@@ -73,7 +73,7 @@ def result_views(outcome: Outcome, *, only_files: bool = False, files_max: int =
 
 
 def _begins_with_files(value: object) -> bool:
-    """A search through all rows of a long table would hold up the sending of that table."""
+    """A search through all rows of a large table would hold up the sending of that table."""
     return next(find_blobs(value, items_max=_SEARCHED_ITEMS_MAX), None) is not None
 
 

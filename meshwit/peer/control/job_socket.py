@@ -71,19 +71,19 @@ class SocketLimits(Protocol):
 
     @property
     def sockets_max(self) -> int:
-        """For all clients together."""
+        """The number of sockets that all clients together may have open."""
 
     @property
     def message_timeout_s(self) -> float:
-        """For the first message."""
+        """The time within which a client must send its first message."""
 
     @property
     def waiting_bytes_max(self) -> int:
-        """For waiting events."""
+        """The total size of the events that may wait to be sent to a client."""
 
     @property
     def send_timeout_s(self) -> float:
-        """For a single send."""
+        """The time that sending one message may take."""
 
 
 class _ClientDisconnected(Exception):  # noqa: N818  it is an ending

@@ -68,7 +68,7 @@ class Borrowing:
         self._loop = asyncio.get_running_loop()
         self._secret = os.urandom(32)
         self._offered: dict[RunningJob, dict[PeerId, object]] = {}
-        """For each job that borrows, what it knows of each lender; None for one that has left."""
+        """Holds what each borrowing job knows of each lender, or None for a lender that has left."""
         self._known: dict[PeerId, Outsider] = {}
         self._unreported: dict[tuple[PeerId, int], int] = {}
         """By lender and open step, the number of items that it may still report."""

@@ -41,11 +41,11 @@ from meshwit.peer.transport.link import Link
 from meshwit.peer.transport.nat.relay_budget import RelayBudget
 
 VALUE_BYTES_MAX: Final = 64 << 20
-"""For the values of one message. Blobs do not count."""
+"""Limits the total size of the values in one message. Blobs do not count."""
 QUEUED_BYTES_MAX: Final = 512 << 20
 """A link ends if this much waits for an outsider that does not read."""
 UNFINISHED_BYTES_MAX: Final = 512 << 20
-"""For the incomplete messages of all outsiders. Beyond it, the link with the most ends."""
+"""Limits the total size of the incomplete messages of all outsiders. Beyond it, the link with the most ends."""
 TOO_LARGE: Final = f"values of more than {rough_size(VALUE_BYTES_MAX)} cannot pass between meshes, except as files"
 _ENTRY_BYTES: Final = 256
 _URGENT_BYTES_MAX, _URGENT_LEAD_S = 256, 2.0

@@ -1,7 +1,7 @@
 """Messages from a pool to its worker processes: encoded as frames, with values in segments or inline.
 
 The setup of a step is placed once for all worker processes. Messages to one process leave together with the next
-`flush`, so that it wakes only once. Large values are copied into segments in parts, one in each turn of the loop;
+`flush`, so that it wakes only once. Large values are copied into segments in chunks, one in each turn of the loop;
 messages wait behind them.
 """
 

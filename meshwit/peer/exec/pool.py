@@ -2,7 +2,7 @@
 
 All calls must be made on the loop that entered the pool, and all callbacks come there; nothing blocks and no thread is
 involved. The caller keeps the pool busy: while ``wants_more()``, it submits a batch; ``on_results`` delivers the
-outcomes in parts.
+outcomes in chunks.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ SAVE_AFTER_S: Final = 0.5
 
 
 class StreamSummaries:
-    """`list_current` gives the jobs of this process.
+    """Stores the views of recent jobs in a file. `list_current` gives the jobs of this process.
 
     Attributes:
         earlier: the jobs of earlier processes, by id.

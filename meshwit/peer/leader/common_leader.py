@@ -56,7 +56,7 @@ class Leader(abc.ABC):
         state: RUNNING until there is an outcome.
         failure: why it failed.
         paused: no tasks are started.
-        trace: texts that `Trace` wrote.
+        trace: the messages that `Trace` wrote.
         stepped_down: another peer leads now, and there are no effects any more.
         journal_effects: hands out what is to be recorded.
         items: lists its items for people.
@@ -120,7 +120,7 @@ class Leader(abc.ABC):
         return self._advance(now)
 
     def search_ended(self, step: int, had_candidates: bool, now: float) -> list[Effect]:
-        """Take the answer to `FindWorkers`."""
+        """Handle the result of `FindWorkers`."""
         self._dispatcher.demand.round_ended(step, had_candidates=had_candidates, now=now)
         return self._advance(now)
 
@@ -218,7 +218,7 @@ class Leader(abc.ABC):
         """Record outcomes of items of a step: for each number a value (None if it failed) and a duration.
 
         Args:
-            faults: by item number, as are `outputs`, the printed texts.
+            faults: by item number, as are `outputs`, which hold what the items printed.
             worker: the worker process that ran them.
             size: of the values.
             runs: the durations of programs, by item number.

@@ -87,7 +87,8 @@ class StepOver(msgspec.Struct, frozen=True):
 
 
 class RunInline(msgspec.Struct, frozen=True):
-    """Call an inline activity in this process and answer at once; such activities return the time or random values."""
+    """Call an inline activity in this process and return its result; such activities return the time or random
+    values."""
 
     path: Path
     call: ir.Invoke
@@ -101,7 +102,7 @@ class EmitEvent(msgspec.Struct, frozen=True):
 
 
 class DeliverOutcomes(msgspec.Struct, frozen=True):
-    """Deliver outcomes of a stream: for each item number its value, or its fault."""
+    """Deliver outcomes of a stream: for each item number its value, or its error."""
 
     outcomes: list[tuple[int, Any | TaskFault]]
 

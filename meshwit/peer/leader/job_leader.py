@@ -85,7 +85,7 @@ class JobLeader(Leader):
         clock: read after the script has run, since one statement can take seconds.
 
     Attributes:
-        parameters: their texts, for a person who starts the job again.
+        parameters: their values as strings, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
         fallbacks: by line, why a Grid step was not distributed as whole items.
     """

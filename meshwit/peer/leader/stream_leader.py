@@ -32,7 +32,7 @@ from meshwit.peer.leader.progress.step_progress import StepProgress
 from meshwit.peer.leader.progress.time_ledger import ALL_STREAMS, ReportOrigin, TimeLedger
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.journal import Answer
-from meshwit.peer.leader.steps.eligibility import FOREIGN
+from meshwit.peer.leader.steps.eligibility import UNTRUSTED
 from meshwit.peer.leader.steps.ineligibility_messages import explain_no_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepOutcomes, StepRun
@@ -357,8 +357,8 @@ class StreamLeader(Leader):
         own = {worker.name for worker in others if worker.own or SANDBOX in (worker.capabilities or ())}
         peers = {name: reason for name, reason in self._step.left_out.items() if name in own}
         if self._gets_pickles and not own:
-            foreign = [worker.name for worker in others if not (self._trusts(worker) or worker.plain_results)]
-            peers = dict.fromkeys(foreign[:EXCLUDED_SHOWN_MAX], FOREIGN)
+            untrusted = [worker.name for worker in others if not (self._trusts(worker) or worker.plain_results)]
+            peers = dict.fromkeys(untrusted[:EXCLUDED_SHOWN_MAX], UNTRUSTED)
         if self._step.settings.runs_programs:
             peers = dict(self._step.left_out)
         if peers and self._for_program:

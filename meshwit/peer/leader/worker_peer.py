@@ -71,9 +71,9 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     resting: str = ""
     """Why it has no slots, in its own words."""
     finds_workers: bool = False
-    """For the leader's device: it may have no link to some members, and performs `FindWorkers`."""
+    """True for the leader's device if it may have no link to some members, and therefore performs `FindWorkers`."""
     clusters: tuple[WorkerPeer, ...] = ()
-    """For the leader's device: an example of the peers that each of its clusters can start, named as the cluster."""
+    """The leader's device lists an example peer for each of its clusters here, under the cluster's name."""
     has_survived: bool = False
     """The same process was at the other end of its previous link."""
 

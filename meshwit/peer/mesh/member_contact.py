@@ -56,7 +56,7 @@ PRESENCE_EVERY_S: Final = 900.0
 LATELY_S: Final = 3 * 86_400.0
 """How long an offline member is expected to return."""
 SECOND_DIAL_S: Final = 1.5
-"""Of two peers the one with the lower id dials; the other dials only if there is no link after this time."""
+"""The peer with the lower id dials first. The other dials only if there is no link after this time."""
 SUPERSEDED_MS: Final = 600_000
 """A version that is lower by more comes from a device whose clock was set back."""
 REDIALLED_DEAD_MAX: Final = 16

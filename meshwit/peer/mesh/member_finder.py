@@ -44,7 +44,7 @@ class MemberFinder:
     """Looks for members from `start` to `close`.
 
     Args:
-        mesh: hash of the own mesh, by `lan.sightings.mesh_hash`.
+        mesh: hash of this peer's mesh, by `lan.sightings.mesh_hash`.
         nearby: must call `sighted`.
         spawn: runs a coroutine while the peer lives.
         addresses_of: returns where a peer may listen; empty if it must not be dialled.

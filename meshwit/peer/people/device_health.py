@@ -44,7 +44,7 @@ class _Failures(msgspec.Struct, frozen=True):
 
 
 class DeviceHealth:
-    """For one peer. `apply` is called with whether this device is drained."""
+    """Publishes and reads the failures and drains of devices. `apply` is called with whether this device is drained."""
 
     def __init__(
         self,

@@ -36,7 +36,7 @@ class GuestLink(NamedTuple):
 
 
 class GuestLinks:
-    """For one peer. `now` is seconds since 1970."""
+    """Reads and posts the bulletin's records of guest links. `now` is in seconds since 1970."""
 
     def __init__(self, replica: BulletinReplica, policy: MeshPolicy) -> None:
         self._replica, self._policy = replica, policy

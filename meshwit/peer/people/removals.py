@@ -34,7 +34,7 @@ NAMED_MAX: Final = 10
 
 
 class PeopleRemoval:
-    """For one peer. Requests raise PeerError."""
+    """Performs this peer's part in removing a person. Requests raise PeerError."""
 
     def __init__(self, people: PeopleService, jobs: QueuedJobs, policy: MeshPolicy, bulletin: BulletinService) -> None:
         self._people, self._jobs, self._policy, self._bulletin = people, jobs, policy, bulletin

@@ -26,7 +26,7 @@ LARGE_PUBLISH_EVERY_S: Final = 300.0
 KIND: Final = "usage"
 KEEP_S: Final = 400 * 86_400
 JOBS_PER_RECORD: Final = 12
-"""With the longest names, this many fit into a record."""
+"""This many jobs fit into one record, even with the longest names."""
 REFERENCE_SCORE: Final = 100.0
 _NAME_CHARS_MAX: Final = 64
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e12)]

@@ -27,7 +27,7 @@ LONG_MESSAGE: Final = 2
 PIECE_BYTES: Final = 1008 * 1024
 """A frame may have 1 MiB; shorter pieces cost more calls."""
 PIECE_BYTES_MIN: Final = 64 * 1024
-"""For all but the last piece of a stream, so that a few bytes cannot make the receiver set memory aside."""
+"""Only the last piece of a stream may be smaller, so that a few bytes cannot make the receiver set memory aside."""
 HEADER_BYTES_MAX: Final = 64 * 1024
 """Longer headers go as a stream."""
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024

@@ -11,7 +11,7 @@ class JobScript(msgspec.Struct, frozen=True):
     Attributes:
         text: the source; `filename` is its name in messages.
         job: name of the job in the script.
-        parameters: as a user would type them; long values and defaults are omitted.
+        parameters: as a user would type them; large values and defaults are omitted.
         folder: base folder for its files on the submitting device; may be unknown.
     """
 

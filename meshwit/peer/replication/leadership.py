@@ -127,7 +127,7 @@ class Leadership:
         """Forget a job that this peer took over and cannot lead: another standby will."""
         self.jobs.drop(job_id)
 
-    # --- the own log, and others' ------------------------------------------------------------------------------------
+    # --- local and remote logs ---------------------------------------------------------------------------------------
 
     def written(self, job_id: str, count: int) -> list[do.Effect]:
         """The local log has grown to `count` records, ready to send."""

@@ -76,7 +76,7 @@ class Connection(asyncio.BufferedProtocol):
     Attributes:
         owner: reads the frames.
         parser: `parser.only` is the channel that is open before membership is proved.
-        find_target: is offered the long frames before they are complete.
+        find_target: is offered large frames before they are complete.
         id: identifies it among the connections of the same two peers; 8 bytes of the client's nonce.
         remote: address of the other end.
         local: host of this end; empty if it is unknown.

@@ -95,7 +95,7 @@ class Sealer:
     """Seals and opens the datagrams of one peer.
 
     Args:
-        me: the own id.
+        me: this peer's id.
         secrets: returns the valid secrets, the one to seal with first; called for every datagram.
         start_counter: microseconds since 1970.
         salt: 4 random bytes, new at each start.

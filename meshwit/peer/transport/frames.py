@@ -3,7 +3,7 @@
 A frame is 4 bytes of length (big-endian, of everything after them), 1 byte of channel, and the payload. Each channel
 has a limit. A longer frame is an error as soon as its first five bytes have arrived, so none of it is stored. The
 parser has one buffer, for an incomplete frame and a chunk of input: TLS decrypts into it, and payloads are views of it.
-The reader of a long frame can name a target instead, into which TLS decrypts the rest.
+The reader of a large frame can name a target instead, into which TLS decrypts the rest.
 Unknown channels have the common limit and are passed on like others: a newer peer may have more channels.
 """
 

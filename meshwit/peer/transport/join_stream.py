@@ -61,7 +61,7 @@ class JoinStream:
 
     @property
     def is_nearby(self) -> bool:
-        """For the admitter: True if the joiner is on the local network."""
+        """True if the joiner is on the admitter's local network."""
         return self._connection.is_local
 
     @property

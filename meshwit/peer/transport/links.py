@@ -468,11 +468,11 @@ class Links:
         return is_unrouted(host) or (is_own and is_inside(host, self.networks()))
 
     def expects_second_connection(self, link: Link) -> bool:
-        """For `Link`: True if a second, outgoing connection may still authenticate."""
+        """Return whether a second, outgoing connection to the link's peer may still authenticate."""
         return self._dialer.proof_sent(link.peer)
 
     def link_ended(self, link: Link, end: LinkEnd) -> None:
-        """For `Link`: handles its end."""
+        """Handle the end of a link, which calls this itself."""
         peer = link.peer
         if self._links.get(peer) is not link:
             return

@@ -1,6 +1,6 @@
 """TLS between a connection and the plain transport of its socket. Adapter.
 
-It stands in for the layer of asyncio, which needs a turn of the loop for each 256 KiB and copies long messages more
+It stands in for the layer of asyncio, which needs a turn of the loop for each 256 KiB and copies large messages more
 often. Here a turn moves megabytes, of which OpenSSL gets a slice at a time, so that its copies stay in the cache of a
 core. Handshake and records are those of `ssl`: the other end may use any implementation of TLS.
 """
@@ -279,7 +279,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         return self._outgoing.read()
 
     def _end_output(self) -> None:
-        """Tells the other end that no more comes, once all is encrypted."""
+        """Signal the end of the stream to the other side, once all data is encrypted."""
         if self._waiting:
             return
         if not self._output_ended:

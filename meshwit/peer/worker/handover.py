@@ -43,7 +43,7 @@ def hand_over(job: str, term: Term, orphans: OrphanedSteps, retained: RetainedRe
 
 
 def may_adopt(handover: StepHandover | None, opened: OpenStep) -> bool:
-    """True if a leader was told of all batches that it adopts."""
+    """True if all batches that a leader adopts have been reported to it."""
     return {old for old, _ in opened.adopted} <= set(() if handover is None else handover.batches)
 
 
@@ -100,6 +100,6 @@ def send_settled(
 
 
 def report_begun(step: HostedStep) -> list[Effect]:
-    """Tell the leader which adopted batches have begun."""
+    """Report to the leader which adopted batches have begun."""
     begun = [batch.number for batch in step.running.values() if batch.begun and batch.wanted]
     return [SendToLeader(step.leader, BatchesBegun(step.opened.step, begun))] if begun else []

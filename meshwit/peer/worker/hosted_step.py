@@ -89,7 +89,7 @@ class HostedStep:
         missing: blobs of its captured values are being fetched.
         awaits_environment: it gets no slots until its Python environment is built.
         orphaned_at: time at which it lost its leader; None if it has one.
-        opening: number of this opening of the step; it tells the numbered results of one leader from another's.
+        opening: number of this opening of the step; it distinguishes one leader's numbered results from another's.
         scarce: the kinds of resources that it takes besides cores and memory.
         capacity: the most tasks for which the device has those.
         is_counted: its batches never queue in the pool, since they hold resources or start processes of their own.

@@ -96,7 +96,7 @@ class OrphanedSteps:
     # --- handovers ---------------------------------------------------------------------------------------------
 
     def hand_over(self, job: str, leader: PeerId, serial: int) -> Iterator[HeldBatches]:
-        """Tell the new leader of a job which batches are under way; `serial` is that of the newest retained result."""
+        """Report the running batches of a job to its new leader. `serial` is that of the newest retained result."""
         for key, step in self._steps.items():
             if key[0] == job:
                 handover = self._handovers.get(key)

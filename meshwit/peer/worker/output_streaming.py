@@ -65,7 +65,7 @@ class EarlyOutputs:
         return [(*key, join_streams(*map(decode_output, found[key]))) for key in same]
 
     def ended(self, step: int, slot: int, outputs: dict[int, str]) -> tuple[dict[int, str], dict[int, int]]:
-        """For finished items, return the tail of each output and how many of its characters were already sent."""
+        """Return the tail of each finished item's output, and how many of its characters were already sent."""
         texts, sent = {}, {}
         for item, output in outputs.items():
             task = self._tasks.pop((step, item, slot), None) or _SeenTask(0.0, 0.0)

@@ -27,7 +27,7 @@ from meshwit.requirements.allowed_functions import PICKLE, RUNS_CODE
 ENVIRONMENTS_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""
 OUTLINE_BYTES_MAX: Final = 1 << 20
-"""For a borrower's task without its captured values. The peer reads it on its event loop."""
+"""Limits the size of a borrower's task without its captured values, because the peer reads it on its event loop."""
 
 
 class _SentStep(msgspec.Struct):

@@ -6,7 +6,7 @@ the one that uses least of the slots granted to it (`slot_grants`). Leaders hear
 and give no more batches than fit; others wait here. So a peer is never overbooked, however many leaders there are.
 
 A replicated step (`OpenStep.epoch`) goes on without its leader (`orphaned_steps`), and its results are retained until
-they are durable elsewhere (`retained_results`). The next leader is told both, and goes on with the batches that its
+they are durable elsewhere (`retained_results`). The next leader is sent both, and continues the batches that its
 `OpenStep` adopts (`handover`). Only the leader of the highest known term of a job is obeyed (`leader_terms`).
 
 No leader is trusted: a message about a step that is not that leader's does nothing, impossible messages are reported as
@@ -319,7 +319,7 @@ class TaskHost:
     # --- the pool ----------------------------------------------------------------------------------------------
 
     def refuse(self, number: int, reason: str, now: float) -> list[Effect]:
-        """End a step that cannot run here, and tell its leader why."""
+        """End a step that cannot run here, and send the reason to its leader."""
         step = self._by_number.get(number)
         if step is not None:
             self._drop(step, cancel=True)

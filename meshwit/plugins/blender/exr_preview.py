@@ -11,7 +11,7 @@ import numpy as np
 from PIL import Image
 
 SAMPLES_MAX: Final = 256_000_000
-"""Of all channels together, which are decoded at once: up to 1 GB, or 30 channels at 4K."""
+"""Limits the samples of all channels together, which are decoded at once. This is up to 1 GB, or 30 channels at 4K."""
 _COMPONENTS: Final = ("RGB", "XYZ")
 
 

@@ -19,7 +19,7 @@ from meshwit.plugins.variables.simple import BlobType
 
 BLEND_MEDIA_TYPE = "application/x-blender"
 SCENE_MEDIA_TYPE = "application/x-blender+zip"
-"""Of a `scene_archive`, which Blender itself cannot open."""
+"""This is the media type of a `scene_archive`, which Blender itself cannot open."""
 ARCHIVE_MAGIC = b"PK\x03\x04"
 _MAGIC = (b"BLENDER", b"\x28\xb5\x2f\xfd", b"\x1f\x8b", ARCHIVE_MAGIC)
 """First bytes of a plain, a Zstandard and (until 2.93) a gzip compressed `.blend`, and of a `scene_archive`."""

@@ -36,7 +36,7 @@ from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import Dependence
 
 TRACED_RUNS: Final = 4
-"""Of those on the submitter's device. What later ones use is mostly their own data."""
+"""This many runs on the submitter's device are traced. What later ones use is mostly their own data."""
 
 
 class RecordedStep(NamedTuple):

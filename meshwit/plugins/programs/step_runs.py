@@ -34,11 +34,11 @@ class RunEnd(enum.Enum):
     ALONE = enum.auto()
     """It is repeated while no other item runs."""
     WAIT = enum.auto()
-    """For the submitter's device."""
+    """It waits for the submitter's device."""
 
 
 class RunVerdict(NamedTuple):
-    """`cause` completes "it ...", or is the error of a run that has failed."""
+    """What becomes of a run after an attempt. `cause` completes "it ...", or is the error of a run that has failed."""
 
     end: RunEnd
     cause: str = ""

@@ -31,7 +31,7 @@ else:
     csv_scan = lazy_module("meshwit.plugins.sql.csv_scan")
 
 SCANNED_BYTES_MIN: Final = 2_000_000
-"""For smaller CSV files, checking a sample costs about as much as reading them."""
+"""The database scans CSV files from this size on. Reading a smaller one costs about as much as checking a sample."""
 _OPTIONS: Final = {
     "sheet": str,
     "header": bool,

@@ -18,7 +18,7 @@ from meshwit.plugins.tables.stored_cells import SHAPES, CodedCells, NumberCells,
 _arrow, _csv, _numpy = map(lazy_module, ("pyarrow", "pyarrow.csv", "numpy"))
 
 CHARS_MIN: Final = 20_000_000
-"""For less text, importing pyarrow takes longer than it saves."""
+"""Shorter text is split without pyarrow, whose import would take longer than it saves."""
 BLOCK_CHARS: Final = 1 << 20
 """Text that a thread splits at once. Less costs more calls; more leaves the processor's cache."""
 _BLOCK_ROWS: Final = 8192

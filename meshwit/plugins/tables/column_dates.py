@@ -35,7 +35,7 @@ _CENTURY: Final = 70
 """Two-digit years below this are in the current century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
 YEAR_FIRST: Final = "y/m/d"
-"""For two-digit years, and only if specified."""
+"""Dates with two-digit years are read in this order only if the user specifies it."""
 
 
 def looks_like_date(text: str) -> bool:

@@ -98,7 +98,7 @@ def read_text(text: str, what: str, spelling: ValueFormat, *, header: bool = Tru
 
 
 def _read_by_column(text: str, separator: str, what: str, spelling: ValueFormat, *, header: bool) -> ColumnTable | None:
-    """Parse a long table whose first rows show its layout; None if it must be examined row by row."""
+    """Parse a large table whose first rows show its layout; None if it must be examined row by row."""
     head = list(islice(_rows(text, separator, what, spelling.quotes), _HEAD_ROWS))
     filled = [row for row in head if any(row.cells)]
     if len(head) < _HEAD_ROWS or len(filled) < EXAMINED_ROWS + 2 * TITLE_ROWS_MAX:

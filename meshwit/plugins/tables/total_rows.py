@@ -79,7 +79,7 @@ def _adds_all(values: Sequence[ColumnValues]) -> bool:
 
 
 def _may_add_up(column: ColumnValues, total: float) -> bool:
-    """False for a long array whose sum is further from the total than rounding can explain."""
+    """False for a large array whose sum is further from the total than rounding can explain."""
     if not isinstance(column.values, array) or column.length < _NUMPY_ROWS_MIN:
         return True
     above = _numpy.asarray(column.values)[:-1]

@@ -73,7 +73,10 @@ def is_day(value: Any) -> bool:
 
 
 def columns_with_time(rows: Sequence[Sequence[Any]]) -> list[bool]:
-    """For each column, whether any date has a time of day; if so, all are written with one, even midnight."""
+    """Return for each column whether any of its dates has a time of day.
+
+    If so, all are written with one, even midnight.
+    """
     return [
         any(isinstance(value, datetime.datetime) and not is_day(value) for value in column)
         for column in zip(*rows, strict=True)

@@ -23,7 +23,7 @@ _PRESERVED: Final = {
     "description": (("description", f"{_APPLE}description"), ("description",)),
     "keywords": (("keywords", f"{_APPLE}keywords"), ("subject",)),
 }
-"""For each output tag, its source tags and then its XMP fields; the first match wins."""
+"""Maps each output tag to its source tags and then its XMP fields. The first match wins."""
 _PASSING: Final = {
     "timecode": ("timecode",),
     "camera": ("make", "model", f"{_APPLE}make", f"{_APPLE}model", "com.android.model"),

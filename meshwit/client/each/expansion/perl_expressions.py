@@ -14,7 +14,10 @@ from meshwit.programs.templates import Inputs, Replacement
 
 
 class PerlProcess:
-    """Thread-safe. Raises ValueError if Perl is missing or has ended, or an expression fails."""
+    """A Perl process that evaluates expressions.
+
+    Thread-safe. Raises ValueError if Perl is missing or has ended, or an expression fails.
+    """
 
     def __init__(self) -> None:
         if (perl := shutil.which("perl")) is None:

@@ -23,7 +23,7 @@ from meshwit.peer.control.json_routes import error_response
 from meshwit.workspace.paths import join_inside
 
 PERSON_BYTES_MAX: Final = 4 * 10**9
-"""For all stored uploads of one person."""
+"""Limits the total size of one person's stored uploads."""
 FILE_BYTES_MIN: Final = 100_000
 """What a file or folder counts as at least, which limits their number."""
 SPARE_BYTES: Final = 10**9

@@ -20,7 +20,7 @@ from meshwit.model.outsiders import Outsider, outsider_id
 from meshwit.model.signed_records import Signer, Verifier
 
 ACCOUNTS_MAX: Final = 512
-"""For each device and direction. A further account replaces the least significant one."""
+"""A device keeps this many accounts in each direction. A further account replaces the least significant one."""
 GRACE_S: Final = 3600.0
 """Added to what a party has used, so that a moment of help does not outrank a long record."""
 ITEMS_MAX, SECONDS_MAX = 2**53, 1e12

@@ -53,7 +53,7 @@ BORROWERS_MAX: Final = 8
 """Devices with open steps. A further one replaces the last in line, if it ranks higher."""
 BORROWER_STEPS_MAX: Final = 64
 HELD_BYTES_MAX: Final = 256 << 20
-"""For one borrower's open steps and unfinished batches, in the peer's memory."""
+"""One borrower's open steps and unfinished batches may take this much of the peer's memory."""
 FRESH_S: Final = 60.0
 """Time for a borrower to fetch a result, before one that ranks lower may displace it."""
 THREADS_PER_CORE: Final = 8

@@ -23,7 +23,7 @@ class FinishRequest(msgspec.Struct, frozen=True):
 
 
 class LastTasks:
-    """For one peer, as a worker and as a leader."""
+    """Winds down the tasks of a peer that is about to stop, and answers workers that are doing the same."""
 
     def __init__(self, services: JobServices) -> None:
         self._services = services

@@ -50,7 +50,10 @@ class _WatchedTask(msgspec.Struct, frozen=True):
 
 
 class LocalItems:
-    """For one peer. Each request names the device that asks and the job, and may raise PeerError."""
+    """Serves requests about the items of the jobs that this peer leads or stores.
+
+    Each request names the device that asks and the job, and may raise PeerError.
+    """
 
     def __init__(self, services: JobServices) -> None:
         self._services, self._known = services, services.known_jobs

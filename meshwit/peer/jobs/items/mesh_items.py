@@ -35,7 +35,7 @@ _RETRY_S: Final = 0.25
 
 
 class MeshItems:
-    """For one peer in a mesh, which also answers the others. Its methods raise PeerError."""
+    """Routes requests about items through the mesh, and serves those of other peers. Its methods raise PeerError."""
 
     def __init__(self, engine: JobEngine, jobs: JobsApi) -> None:
         self._engine, self._jobs = engine, jobs

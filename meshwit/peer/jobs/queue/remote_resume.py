@@ -24,7 +24,10 @@ class ResumeCall(msgspec.Struct, frozen=True):
 
 
 class RemoteResume:
-    """For one peer. `resume_here` does the work for another device, whose right to it has been checked."""
+    """Asks other devices to resume the jobs that they store, and serves their requests in turn.
+
+    `resume_here` does the work for another device, whose right to it has been checked.
+    """
 
     def __init__(
         self, engine: JobEngine, feed: RecordFeed, resume_here: Callable[[ResumeCall], Awaitable[None]]

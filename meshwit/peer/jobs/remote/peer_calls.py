@@ -25,12 +25,15 @@ from meshwit.peer.protocol.sending import MessageSender
 T = TypeVar("T")
 ANSWER_S: Final = 15.0
 OPEN_CALLS_MAX: Final = 64
-"""Of one caller. Further ones are refused."""
+"""One caller may have this many calls in progress. Further ones are refused."""
 _log = logging.getLogger(__name__)
 
 
 class PeerCalls:
-    """For one peer. `workers` are the linked peers, as they change."""
+    """Sends this peer's calls, and passes incoming ones to their handlers.
+
+    `workers` are the linked peers, as they change.
+    """
 
     def __init__(
         self, me: PeerId, say: MessageSender[PeerCall | PeerCallResult], workers: Mapping[PeerId, WorkerPeer]

@@ -39,7 +39,7 @@ WORKER_LINKS_MAX: Final = 2048
 """Lower limits the size of a job; higher costs up to 1 MB per link."""
 DIALS_AT_ONCE: Final = 32
 DIAL_S: Final = 10.0
-"""For the link and the member record. A slower peer still joins, but a round does not wait for it."""
+"""A round waits this long for a peer's link and member record. A slower peer still joins later."""
 JOINED_SHARE: Final = 0.75
 LOOKUP_S: Final = 30.0
 SETTLE_S: Final = 0.5

@@ -24,7 +24,7 @@ from meshwit.peer.protocol.items import STATUS_ORDER, ItemAction, ItemPage, Item
 from meshwit.peer.protocol.stream_needs import ItemLabel
 
 ROWS_MAX: Final = 10_000
-"""Of finished items, and as many of failed ones. The oldest go first."""
+"""The log keeps this many finished items, and as many failed ones. The oldest are dropped first."""
 STORED_ROWS_MAX: Final = 2_000
 QUICK_S: Final = 0.01
 QUICK_ROWS_MAX: Final = 200
@@ -47,7 +47,7 @@ class FoundItem(NamedTuple):
 
 
 class ItemLog:
-    """Told by leaders what happens, and asked by people."""
+    """Records what leaders report about a job's items, and answers queries about them."""
 
     def __init__(self) -> None:
         self._open: dict[int, StepItems] = {}
@@ -58,7 +58,7 @@ class ItemLog:
         self._reasons: dict[int, str] = {}
         self._calls = itertools.count(1)
 
-    # --- what leaders tell -------------------------------------------------------------------------------------
+    # --- reports of leaders ------------------------------------------------------------------------------------
 
     def note_event(self, event: events.JobEvent) -> None:
         """Take what a job announces about the step that it opens next."""

@@ -18,11 +18,11 @@ from meshwit.peer.protocol.event_encoding import fit_event, shorten_event, text_
 
 EVENTS_MAX: Final = 10_000
 TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
-"""For what tasks printed and the script traced; the oldest events go first."""
+"""Limits the text that is kept of task output and traces. The oldest events are dropped first."""
 PRESERVED_BYTES_MAX: Final = 128 * 1024
-"""For events that outlive the leader."""
+"""Limits the total size of the events that outlive the leader."""
 LOG_BYTES_MAX: Final = 512 * 1024
-"""The same for the logs of programs, which must not displace failures: about 1,500 frames of a render."""
+"""Logs of programs have this separate limit, so that they cannot displace failures. It fits about 1,500 frames."""
 PASSING: Final = (
     events.Progressed,
     events.StatementReached,

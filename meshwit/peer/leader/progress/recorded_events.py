@@ -11,7 +11,7 @@ from meshwit.peer.leader.progress.event_log import EVENTS_MAX, TEXT_CHARS_MAX
 from meshwit.peer.protocol.event_encoding import decode_event, encode_printable, text_chars
 
 RECORDED_BYTES_MAX: Final = 16 * 1024 * 1024
-"""For the events that one leader gives to the records; a successor lacks later ones."""
+"""One leader records events up to this total size. Its successor lacks the later ones."""
 
 
 class RecordedEvents:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 SAMPLES_MIN: Final = 3
-"""With fewer, a device's pace cannot be told from the size of its items."""
+"""It takes this many samples to distinguish a device's pace from the size of its items."""
 SLOW_FIRST_FACTOR: Final = 2.0
 """A first task is slow if it takes this much longer than every later one. If lower, ordinary variation counts."""
 SERVING_SHARE_MAX: Final = 0.4
@@ -160,7 +160,7 @@ class StepSamples:
         total_s = own.work_s + own.overhead_s + own.pace * moved_units
         total_s += moved_items * later.overhead_s / max(1, later.items)
         variance *= moved_units**2 / max(own.units, 1e-12) + moved_units
-        error_s = own.pace * math.sqrt(max(0.0, variance)) + self._find_doubt_s(home)
+        error_s = own.pace * math.sqrt(max(0.0, variance)) + self._estimate_warmup_error_s(home)
         slots = self._count_usable_slots(own.items + moved_items)
         return SoloEstimate(total_s / slots - self.busy.seconds, error_s / slots)
 
@@ -169,8 +169,11 @@ class StepSamples:
         rounds = math.ceil(items / self.home_slots)
         return min(items / rounds, max(1.0, self.slot_s / self.busy.seconds))
 
-    def _find_doubt_s(self, home: str) -> float:
-        """A slow first task may have been a large item, unless the leading device had such a start too."""
+    def _estimate_warmup_error_s(self, home: str) -> float:
+        """Estimate the error that comes from treating slow first tasks as warm-up.
+
+        A slow first task may have been a large item, unless the leading device had such a start too.
+        """
         own = self.devices[home]
         usual_s = own.slow_first_s / max(1, len(own.firsts))
         return sum(max(0.0, other.slow_first_s - usual_s * len(other.firsts)) for other in self.devices.values()) / 2

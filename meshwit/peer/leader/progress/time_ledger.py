@@ -243,14 +243,14 @@ class TimeLedger:
                 alone_s += estimate.extra_s
                 error_s += estimate.error_s
         slots = sum(device.slots for device in self._devices.values())
-        doubts = {
+        uncertain_s = {
             "repeats took a large part of the time, and might do so there too": self._repeated_s / slots,
             "it ran no tasks that compare with those of the other devices": unsampled_s,
             "the tasks are too few for how much their lengths differ": error_s,
             "several steps ran at the same time": max(0.0, self._closed_busy_s - self._busy.seconds),
         }
-        is_founded = sum(doubts.values()) <= ERROR_SHARE_MAX * alone_s
-        return alone_s if is_founded else max(doubts, key=doubts.__getitem__)
+        is_founded = sum(uncertain_s.values()) <= ERROR_SHARE_MAX * alone_s
+        return alone_s if is_founded else max(uncertain_s, key=uncertain_s.__getitem__)
 
     def _describe(self, name: str) -> DeviceTime:
         device = self._devices[name]

@@ -89,7 +89,7 @@ class CommandResults:
         return recorded, {item: value for item, value in recovered if 0 <= item < count and item not in recorded}
 
     def _single_answers(self, command: StepCommand) -> dict[int, Any]:
-        """Results that release 2eb2695 recorded as answers to single calls: there, `local` activities made no step."""
+        """Results that release 2eb2695 recorded as those of single calls: there, `local` activities made no step."""
         task = command.task
         if not isinstance(task, ir.Invoke) or not task.activity.local:
             return {}

@@ -39,7 +39,8 @@ class FileSummary:
         self._inputs: dict[str, float] = {}
         self._room = _INPUT_BYTES_MAX
         self._writes: dict[str, int] = {}
-        """For each changed file, its first write plus those that replaced content which was never read."""
+        """Counts the writes of each changed file: the first one, plus those that replaced content which was never
+        read."""
         self._has_unknown_changes = False
         self._removed: set[str] = set()
         self._unread: set[str] = set()

@@ -23,7 +23,7 @@ class JournalEffects:
         on: the job is replicated; else nothing is recorded.
 
     Attributes:
-        answers: count of answers handed out so far.
+        answers: the number of command results handed out so far.
     """
 
     def __init__(self, effects: list[Effect], *, on: bool) -> None:

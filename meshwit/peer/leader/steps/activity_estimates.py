@@ -26,7 +26,7 @@ NEAR_BYTES_MIN: Final = 1024 * 1024
 """Smaller data transfers too fast for locality to matter."""
 _PARTS_SEEN: Final = 16
 HASHED_BYTES_MAX: Final = 4 * 1024 * 1024
-"""For the items of a step together."""
+"""The items of a step are hashed only if their total size is within this limit."""
 
 
 class ActivityEstimates(ItemEstimates):

@@ -26,7 +26,10 @@ class StepPace(Protocol):
 
 
 class ItemGate:
-    """For one step. It does nothing until there is a limit, or an item must run alone."""
+    """Releases the items of one step to its scheduler.
+
+    It does nothing until there is a limit, or an item must run alone.
+    """
 
     def __init__(self, scheduler: GridScheduler, pace: StepPace, is_settled: Callable[[int], bool]) -> None:
         self.pace = pace

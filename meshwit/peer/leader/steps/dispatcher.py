@@ -41,7 +41,8 @@ from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED
 
 FEW_WORKERS: Final = 32
 LARGE_HEARTBEAT_S: Final = 2.0
-"""For a step with more workers, of which a frozen one holds only a small share. A killed one closes its link."""
+"""A step with more than `FEW_WORKERS` uses this slower heartbeat. A frozen worker holds only a small share of such a
+step, and a killed one closes its link."""
 BARRED_S: Final = 30.0
 """Initial bar, doubled on each repeat for the same peer and step. Shorter fails more items; longer idles a device
 that was fixed."""

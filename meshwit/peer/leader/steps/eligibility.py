@@ -26,7 +26,7 @@ from meshwit.requirements.installed_programs import (
 )
 from meshwit.requirements.unmet_conditions import unmet_conditions
 
-FOREIGN: Final = (
+UNTRUSTED: Final = (
     "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
     "--sandbox` there, or `meshwit up --allow-pickle` on both devices, lets it run your code"
 )
@@ -87,8 +87,8 @@ def _ineligibility_reason(
                 return reason
     if (offered := worker.offered) is not None and left_to_worker(worker, activities, settings) is None:
         unmet = unmet_conditions(settings.requires, offered)
-        is_foreign = f"lacks {RUNS_CODE}" in unmet and not (worker.own or worker.lender)
-        return FOREIGN if is_foreign else " and ".join(unmet)
+        is_untrusted = f"lacks {RUNS_CODE}" in unmet and not (worker.own or worker.lender)
+        return UNTRUSTED if is_untrusted else " and ".join(unmet)
     return ""
 
 

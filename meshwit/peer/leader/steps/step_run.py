@@ -377,7 +377,7 @@ class StepRun:
 
     def _should_retry(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
         """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
-        if fault.kind == DISCARDED and fault.worker < 0:  # only the leader's own faults have no worker
+        if fault.kind == DISCARDED and fault.worker < 0:  # only the leader's own errors have no worker
             self._unfit_now[number] = self.workers.keys() - {self.judge} if self.judge in self.workers else set()
             return True
         # even during a duplicate run, or two peers would pass it back and forth

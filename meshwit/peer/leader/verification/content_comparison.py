@@ -1,4 +1,4 @@
-"""Compares two files: pictures by their pixels, archives by their members, and text by its numbers. Adapter.
+"""Compares two files: images by their pixels, archives by their members, and text by its numbers. Adapter.
 
 The member's file determines the format, so a lender chooses no decoder.
 """
@@ -30,9 +30,10 @@ TEXT_BYTES_MAX: Final = 8 << 20
 """Larger files must be identical."""
 TEXT_TOLERANCE: Final = 1e-6
 PIXEL_TOLERANCE: Final = 0.01
-"""For the mean difference of an image, as a part of the full range."""
+"""The pixels of two images may differ on average by this fraction of the full range."""
 BLOCK_TOLERANCE: Final = 0.03
-"""For the mean colour of any block, in which sampling noise cancels out and a local change does not."""
+"""The mean colour of any block may differ by this much. Sampling noise cancels out there, but a local change does
+not."""
 BLOCK_PIXELS: Final = 8
 VIDEO_SIZE_TOLERANCE: Final = 0.05
 VIDEO_SHRINK: Final = 4

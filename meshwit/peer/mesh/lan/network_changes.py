@@ -14,7 +14,7 @@ TRUSTED_S: Final = 30.0
 
 
 class NetworkChanges:
-    """For one reader, which must `close` it."""
+    """Reports whether the network interfaces may have changed. It serves one reader, which must `close` it."""
 
     def __init__(self) -> None:
         self._events, self._reported_at = None, -math.inf

@@ -87,7 +87,7 @@ class MembershipKeeper:
 
     @property
     def chain(self) -> bytes:
-        """The own certificates, encoded; empty in no mesh."""
+        """This peer's encoded certificates; empty if it is in no mesh."""
         return b"" if self._membership is None else encode_chain(self._membership.chain)
 
     def mesh_hash(self, nonce: bytes) -> bytes:

@@ -63,9 +63,9 @@ class NearbyMeshes:
         """A member of the mesh to move to; None if there is none yet.
 
         Args:
-            own: hash of the own mesh.
+            own: hash of this peer's mesh.
             alone: this peer founded that mesh and is alone in it.
-            new: the own mesh is so new that all its peers may move.
+            new: this peer's mesh is so new that all its peers may move.
         """
         due = [each for each in self._seen.values() if each.not_before <= now]
         lower = [each for each in due if each.sighting.mesh_hash < own]

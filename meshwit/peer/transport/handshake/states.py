@@ -66,7 +66,7 @@ class Authority(Protocol):
         """This peer's encoded certificates; empty if it is not yet a member."""
 
     def mesh_hash(self, nonce: bytes) -> bytes:
-        """The salted hash of the mesh id, 32 bytes; it tells an outsider nothing."""
+        """The salted hash of the mesh id, 32 bytes; it reveals nothing to an outsider."""
 
     def admits(self, chain: bytes, key: bytes) -> str:
         """Why the chain does not prove that `key` belongs to a member; empty if it does. Never raises.
@@ -171,7 +171,7 @@ class _HandshakeSide:
         raise NotImplementedError
 
     def _refuse(self, kind: ErrorKind, message: str, hint: str = "") -> list[Effect]:
-        """Fails, and tells the other side unless the handshake is over; `message` must make sense to both."""
+        """Fails, and notifies the other side unless the handshake is over; `message` must make sense to both."""
         over = self.state in (HandshakeState.FAILED, HandshakeState.PROVED)
         self.state = HandshakeState.FAILED
         low, high = self._protocols

@@ -48,7 +48,7 @@ def anchor_pause_s(unlinked_s: float) -> float:
 
 
 def punch_hosts(own: Sequence[str], other: Sequence[str]) -> list[str]:
-    """The own outside hosts to punch from. Two devices behind one router have none."""
+    """This device's outside hosts to punch from. Two devices behind one router have none."""
     return [host for host in own if same_version(other, host)]
 
 

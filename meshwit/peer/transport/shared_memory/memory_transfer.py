@@ -43,7 +43,7 @@ from meshwit.peer.transport.shared_memory.messages import (
 VARIABLE: Final = "MESHWIT_ONE_DEVICE"
 """Environment variable: with `off` this peer sends everything over links."""
 FREE_FIRST_S: Final = 0.02
-"""First wait before the owner of a segment is told that it is free; each check that finds it in use doubles it."""
+"""First wait before the owner of a segment is notified that it is free; each check that finds it in use doubles it."""
 FREE_LAST_S: Final = 1.0
 
 

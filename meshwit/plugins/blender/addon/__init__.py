@@ -34,14 +34,14 @@ class Running:
 
     Attributes:
         frames: finished files.
-        told: its last message.
+        message: the latest one that it has printed.
         devices: the devices it reports as rendering.
     """
 
     def __init__(self) -> None:
         self.process: subprocess.Popen[bytes] | None = None
         self.frames: list[str] = []
-        self.told = self.devices = ""
+        self.message = self.devices = ""
         self._log = ""
 
     def start(self, scene: str, again: bool) -> None:
@@ -68,7 +68,7 @@ class Running:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True
             )
-        self.frames, self.told = [], "starting"
+        self.frames, self.message = [], "starting"
 
     def look(self) -> bool:
         """Read the command's new output; False once it has exited."""
@@ -80,8 +80,8 @@ class Running:
         self.frames = [line for line in lines if os.path.isabs(line)]
         messages = [line for line in lines if not os.path.isabs(line)]
         self.devices = next((line for line in messages if line.startswith("rendering on")), "")
-        self.told = next(
-            (line for line in messages if line.startswith("error")), messages[-1] if messages else self.told
+        self.message = next(
+            (line for line in messages if line.startswith("error")), messages[-1] if messages else self.message
         )
         if ended:
             self.process = None
@@ -148,7 +148,7 @@ class RENDER_PT_meshwit(bpy.types.Panel):  # type: ignore[misc] # noqa: N801
             layout.operator("render.meshwit", text="Render All Again").again = True
         else:
             layout.operator("render.meshwit_cancel", icon="CANCEL")
-        for text in filter(None, (RUNNING.devices, RUNNING.told)):
+        for text in filter(None, (RUNNING.devices, RUNNING.message)):
             layout.label(text=text)
         if RUNNING.frames:
             latest = RUNNING.frames[-1]

@@ -48,7 +48,7 @@ def _neighbour_range(scene: Any) -> int:
 
 
 def _simulations() -> Iterator[tuple[int, int, int, int]]:
-    """For each simulation, the first and last file numbers as offsets from the frame, and their limits."""
+    """Yield each simulation's first and last file numbers as offsets from the frame, and their limits."""
     caches = [each.rigidbody_world.point_cache for each in bpy.data.scenes if each.rigidbody_world is not None]
     for owner in bpy.data.objects:
         caches += [each.point_cache for each in owner.particle_systems]
