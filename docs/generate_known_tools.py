@@ -11,23 +11,49 @@ TARGET = Path(__file__).with_name("reference") / "known-tools.md"
 HEAD = """\
 # Known tools, paths and variables
 
-The [rules for files](path-kinds.md) and the [run cache](run-cache.md) take their knowledge of particular tools from
-this table. A tool that is not listed gets the general rules.
-The page is generated from `meshwit/system/known_tools.py`.
+meshwit watches what a task does to files, so it works with any program. For some common tools it knows more, such as
+where they keep their caches, or that they ignore the times of files. That saves repeats and cache misses. This page
+lists all such knowledge. A tool that is not listed gets the general [rules for files](path-kinds.md).
 
-Entries have the wildcards of a shell. `rm -f (-r)` means `rm` with the option `-f`, optionally `-r`, and no other.
-`ffmpeg !-ts_from_file` means `ffmpeg` without that option. A tool is also recognized with a target or a version in its
-name, as in `x86_64-linux-gnu-gcc-12`, and under a name such as `gnucp`.
-
-| meaning | entries |
-|---|---|
+Entries can have the wildcards of a shell. The tables are generated from `meshwit/system/known_tools.py`.
 """
+SECTIONS = {
+    known_tools.SYSTEM_SOFTWARE: """\
+## Paths
+
+These paths are software, tool state or the device's own. Each of these [kinds](path-kinds.md#four-kinds-of-path) has
+its own rules. You can declare further tool state with `MESHWIT_TOOL_STATE`, and a device's own paths with `--local`.
+""",
+    known_tools.DEVICE_VARIABLES: """\
+## Variables
+
+A run in a file view gets your [environment variables](programs.md#environment), and the [run cache](run-cache.md)
+compares them. The following ones are treated specially.
+""",
+    known_tools.INSTALLED_TOOLS: """\
+## Tools
+
+Most of these rows decide whether the [run cache](run-cache.md#two-modes) can restore a result. If only the time of a
+file has changed, a **standard tool** is restored in both modes of the cache, and a **tool that works by times** in
+neither. Any other program is restored with `--cache-by content`.
+
+Some entries apply only with certain options. `rm -f (-r)` means `rm` with the option `-f`, optionally `-r`, and no
+other. `ffmpeg !-ts_from_file` means `ffmpeg` without that option. A tool is also recognized with a target or a version
+in its name, as in `x86_64-linux-gnu-gcc-12`, and under a name such as `gnucp`.
+""",
+}
+"""The heading and introduction of each section, by its first row."""
 
 
 def reference() -> str:
     """Return the text of the page."""
     rows = (row for row in vars(known_tools).values() if isinstance(row, KnownNames))
-    return HEAD + "".join(f"| {row.meaning} | `{b'`, `'.join(row.entries).decode()}` |\n" for row in rows)
+    page = HEAD
+    for row in rows:
+        if row in SECTIONS:
+            page += f"\n{SECTIONS[row]}\n| meaning | entries |\n|---|---|\n"
+        page += f"| {row.meaning} | `{b'`, `'.join(row.entries).decode()}` |\n"
+    return page
 
 
 if __name__ == "__main__":
