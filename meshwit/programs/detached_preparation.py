@@ -35,12 +35,12 @@ class AwayFolder(CallerFolder):
 
     @cached_property
     def traits(self) -> CallerTraits:
-        """Those that the submitter has sent."""
+        """The traits that the submitter has sent."""
         return self._stand_in.traits
 
     @cached_property
     def roots(self) -> PathRoots:
-        """Those that the submitter has sent, within the stand-in."""
+        """The roots that the submitter has sent, within the stand-in."""
         profile = self._stand_in.profile
         sent = msgspec.msgpack.decode(profile, type=CallerProfile).roots if profile else None
         return (sent or NO_ROOTS).move_below(self._stand_in.root)
@@ -85,5 +85,5 @@ class AwayFolder(CallerFolder):
         return replace(reply, observations=observed, changes=move_changes(reply.changes, b"/", root + b"/"))
 
     def restore(self, changes: Entries) -> Entries:
-        """The reverse of `relocate`."""
+        """Return changes with the submitter's paths, which reverses `relocate`."""
         return move_changes(changes, self._stand_in.root + b"/", b"/")

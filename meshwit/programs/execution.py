@@ -114,7 +114,7 @@ class _Execution:
             return self._finish(reply, workspace, in_copy=False)
 
     def _lay_out(self, workspace: Workspace) -> str:
-        """Returns why the caller's device must run it in place instead."""
+        """Fill the copy of the folder. Returns why the caller's device must work in place instead, if it must."""
         request = self._request
         if self._home and request.job:
             if snap := self._find_confined_snap(self._home):

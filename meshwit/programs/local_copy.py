@@ -27,7 +27,7 @@ class HomeCopy:
         self._lineage: Lineage = []
 
     def lay_out(self, workspace: Workspace, folder: Path, request: RunRequest) -> None:
-        """Raises NotPortableError, OSError or ValueError if there can be no complete copy."""
+        """Fill a workspace with a complete copy of the folder. Raises NotPortableError, OSError or ValueError."""
         if request.job != self._job or (request.snapshot > self._number and not self._refusal):
             self._list(workspace, folder, request)
         if self._snapshot is None:

@@ -191,7 +191,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"killed by signal {self.signal}" if self.signal else f"exit code {self.exit_code}"
 
     def failed(self, error: str) -> RunReply:
-        """The same output, with an error and no changes."""
+        """Return a reply with the same output, but with an error and no changes."""
         return msgspec.structs.replace(self, exit_code=-1, error=error, changes={})
 
 

@@ -34,7 +34,7 @@ def list_programs(search_path: str | None) -> set[bytes]:
 
 
 def select_installed(names: Iterable[str], search_path: str | None) -> list[str]:
-    """Those of these programs that this device has."""
+    """Return the programs among these that this device has."""
     return [name for name in names if _NAME.fullmatch(os.fsencode(name)) and shutil.which(name, path=search_path)]
 
 

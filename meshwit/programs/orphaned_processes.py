@@ -19,7 +19,7 @@ _POLL_S: Final = 0.01
 LINGER_S: Final = 3.0
 """Time for processes such as those of `> >(gzip > log.gz)`. It starts again while they work."""
 BUSY_SHARE_MIN: Final = 0.05
-"""Of one core. An idle server or a monitor that the command has not stopped uses less."""
+"""A process is busy if it uses this share of a core. An idle server or a monitor uses less."""
 
 
 def await_idle(any_exist: Callable[[], bool], list_all: Callable[[], list[psutil.Process]], deadline: float) -> bool:
@@ -52,7 +52,7 @@ def name_unfinished(processes: Sequence[psutil.Process]) -> str:
 
 
 def select_living(processes: Sequence[psutil.Process]) -> list[psutil.Process]:
-    """Those that have not ended."""
+    """Return the processes that have not ended."""
     used = _measure(processes)
     return [process for process in processes if process.pid in used]
 

@@ -49,7 +49,7 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def options(self) -> CommandOptions:
-        """Those of every run."""
+        """The options that all runs share."""
         include = list(map(os.fsdecode, self.include))
         return CommandOptions(
             include,
@@ -68,6 +68,6 @@ def pack_input(number: int, values: Sequence[str]) -> list[Any]:
 
 
 def unpack_input(encoded: bytes, slot: int) -> Inputs:
-    """The reverse, for the second part of an item. Raises ValueError."""
+    """Decode the inputs of a run from the second part of its item. Raises ValueError."""
     number, values = msgspec.msgpack.decode(encoded, type=tuple[int, list[bytes]])
     return Inputs(list(map(os.fsdecode, values)), number, slot)

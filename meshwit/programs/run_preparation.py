@@ -43,7 +43,7 @@ else:
 _SHARED_INLINE_BYTES: Final = 2000
 """Larger parts that all requests share become a blob."""
 _SET_BY_SHELL: Final = {"SHLVL": "1", "_": "meshwit"}
-"""For cached runs. These describe how meshwit was started, and differ even between two lines of a script."""
+"""Cached runs get these fixed values. The real ones differ even between two lines of a script."""
 
 
 class CommandOptions(NamedTuple):

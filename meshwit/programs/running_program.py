@@ -27,7 +27,7 @@ LOGGED_BYTES: Final = 2000
 EXAMINED_BYTES: Final = 16 * 1024
 """The end of stderr in which the cause of a failure is looked for."""
 FULL_BYTES: Final = 64 * 1024
-"""With less free space after a run, its files may be cut short."""
+"""A run's files may have been cut short if less space than this is free afterwards."""
 SHUTDOWN_S: Final = 3.0
 """Delay after SIGTERM. If the whole device is stopping, the run then counts as lost instead of failed."""
 

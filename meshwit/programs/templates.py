@@ -65,7 +65,7 @@ class ComputedField(NamedTuple):
     needs_value: bool = False
 
     def expand(self, inputs: Inputs, every: Sequence[str]) -> list[Replacement]:
-        """Its replacements in a run, where `{}` stands for `every`. Raises ValueError."""
+        """Return the replacements for a run, where `{}` stands for `every`. Raises ValueError."""
         if self.position is None or not (self.position or every or self.needs_value):
             return [self.compute("", inputs)]
         if abs(self.position) > len(inputs.values):

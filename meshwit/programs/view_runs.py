@@ -48,7 +48,7 @@ IDLE_S: Final = 60.0
 RETRY_S: Final = 60.0
 """After a mount has failed, runs use copies for this long."""
 REPORTED_RUNS: Final = 3
-"""Of each job and process. Later runs would teach little more about what to prefetch."""
+"""A process reports the reads of this many runs of a job. Later ones would teach little about what to prefetch."""
 STALLED_SHARE_MAX: Final = 0.05
 """A run that times out after waiting for files longer than this share of its time is repeated."""
 _HOME: Final = "home"
@@ -276,7 +276,7 @@ def find_shell(search_path: str | None) -> bytes:
 
 
 def _list_paths(caller: CallerProfile, local_paths: Sequence[bytes]) -> DevicePaths:
-    """Raises FileNotFoundError if this device lacks a local path."""
+    """Return the paths that a view takes from this device. Raises FileNotFoundError if it lacks a local path."""
     variables = {os.fsdecode(name): os.fsdecode(value) for name, value in caller.variables.items()}
     if missing := find_missing_path(local_paths, variables, caller.user):
         raise FileNotFoundError(f"{os.fsdecode(missing)} does not exist")

@@ -66,7 +66,7 @@ class OperatingSystem(ABC):
     title: str = sys.platform
     """The name in messages."""
     python_platform: str = sys.platform
-    """For stored fingerprints, and for tables that plugins key by `sys.platform`."""
+    """The value of `sys.platform`, which stored fingerprints and the tables of plugins use."""
     can_exec = False
     """A process can replace its program and keep its id."""
     can_poll_pipes = False
@@ -351,7 +351,7 @@ class OperatingSystem(ABC):
         return self.poll_umask()
 
     def poll_umask(self) -> int:
-        """The same in a microsecond. Reading the mask sets it, so this sets the last known one for other threads."""
+        """Return the umask in a microsecond. Reading it sets it, so other threads briefly get the last known one."""
         with self._umask_lock:
             if (mask := os.umask(self._last_umask)) != self._last_umask:
                 os.umask(mask)

@@ -34,7 +34,7 @@ _disk_limits = lazy_module("meshwit.system.linux_disk_limits")
 _LAST_ACK_MS: Final = slice(56, 60)
 """Within `struct tcp_info`."""
 _NETWORK_GROUPS: Final = 0x001 | 0x010 | 0x040 | 0x080 | 0x100
-"""Of rtnetlink: links, the addresses, routes and rules of IPv4, and the addresses of IPv6."""
+"""The rtnetlink groups for links, the addresses, routes and rules of IPv4, and the addresses of IPv6."""
 _MOUNT: Final = Path("/sys/fs/cgroup")
 _TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
 """Excludes ttyS and ttyUSB, which connect machines."""

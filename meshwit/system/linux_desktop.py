@@ -56,7 +56,7 @@ Desktops have their own timers. Logind's `sleep` lock would stop those too, but 
 
 
 class DesktopInput:
-    """Thread-safe. Finds the desktop again at each call, since a service may start before the user logs in."""
+    """Asks the desktop about input. Thread-safe. Each call finds it anew, since a service may start before a login."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -48,7 +48,7 @@ def map_file(path: Path, *, owner: str, lease: object) -> PrivateMapping | None:
 
 
 def list_mappings() -> list[PrivateMapping]:
-    """Those that this process still uses."""
+    """Return the mappings that this process still uses."""
     with _lock:
         return list(_mappings)
 

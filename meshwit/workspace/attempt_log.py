@@ -22,9 +22,9 @@ from meshwit.workspace.observations import Dependence, ListingUse
 from meshwit.workspace.paths import display_path, is_bytecode
 
 PATHS_MAX: Final = 100
-"""Of each kind and attempt. Those in the job's folder come first."""
+"""An attempt lists this many paths of each kind. Those in the job's folder come first."""
 BYTES_MAX: Final = 20 * 10**6
-"""Of one job. Beyond it, only discarded attempts and the causes of cache misses are added."""
+"""The limit for one job's log. Beyond it, only discarded attempts and the causes of cache misses are added."""
 WORKFLOW_VARIABLE: Final = "MESHWIT_WORKFLOW_STEP"
 """A workflow tool sets it to `LOG:NUMBER` for `meshwit exec`, which then adds its attempts to that log too."""
 _CHANGES: Final = {EntryKind.ABSENT: "deleted", EntryKind.APPENDED: "appended to"}

@@ -32,7 +32,7 @@ SMALL_FILE_BYTES: Final = 1_000_000
 SMALL_FILES_MAX: Final = 1000
 SMALL_TOTAL_BYTES: Final = 32_000_000
 ENTRIES_MAX: Final = 20_000
-"""Of one copy. Every run checks them for changes, at about 5 µs each."""
+"""The limit for one copy. Every run checks all entries for changes, at about 5 µs each."""
 DEEP_ENTRIES_MAX: Final = 3000
 """Folders below the first level are listed only within this number of entries."""
 NAMES_FOR_OTHERS_MAX: Final = 1000

@@ -24,7 +24,7 @@ class FirstWrite(enum.IntEnum):
 
     NONE = 0
     OPENED = 1
-    """For writing, with the earlier content left in place."""
+    """The file was opened for writing, with the earlier content left in place."""
     APPENDED = 2
     TRUNCATED = 3
     EXCLUSIVE = 4

@@ -155,7 +155,7 @@ class TaskObservations(msgspec.Struct, omit_defaults=True):
         return path.removeprefix(self.folder.rstrip(b"/") + b"/") or path
 
     def lengthen(self, path: bytes) -> bytes:
-        """The reverse of `shorten`."""
+        """Return the absolute form of the path of a change."""
         return path if path.startswith(b"/") else self.folder.rstrip(b"/") + b"/" + path
 
     def describe_seen(self, paths: Iterable[bytes]) -> dict[bytes, PathEntry]:

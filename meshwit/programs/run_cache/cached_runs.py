@@ -90,7 +90,7 @@ class SettingsDigest(msgspec.Struct, frozen=True):
 
 
 class CachedRun(msgspec.Struct, frozen=True):
-    """One entry.
+    """An entry of the run cache: a reply, and the conditions under which it can be restored.
 
     Attributes:
         key: identifies the folder, the command and stdin.
@@ -129,7 +129,7 @@ def encode_run(run: CachedRun) -> bytes:
 
 
 def decode_run(data: bytes) -> CachedRun:
-    """The reverse. Raises ValueError if the entry is damaged or has another format."""
+    """Decode the content of an entry's file. Raises ValueError if it is damaged or has another format."""
     body = data[len(MAGIC) + _DIGEST_BYTES :]
     if not (data.startswith(_USABLE_MAGICS) and data.startswith(digest_of(body), len(MAGIC))):
         raise ValueError("the entry is damaged")

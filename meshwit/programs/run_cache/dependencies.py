@@ -30,7 +30,7 @@ _REPLACING: Final = FirstWrite.TRUNCATED, FirstWrite.REMOVED, FirstWrite.RENAMED
 
 
 class RunDependencies:
-    """Those of a traced run whose changes have not been applied yet. Raises as `read_version`.
+    """Derives the conditions of a traced run whose changes have not been applied yet. Raises as `read_version`.
 
     Attributes:
         tool_state: see `CachedRun`.
@@ -66,7 +66,10 @@ class RunDependencies:
     # --- what the trace implies ------------------------------------------------------------------------------------
 
     def _add_moved_files(self) -> None:
-        """Files move with their folder without a request, and a change can carry the time or content of its source."""
+        """Add the inputs that only the changes reveal.
+
+        Files move with their folder without a request, and a change can carry the time or content of its source.
+        """
         for path, observed in self._observed.paths.items():
             if path in self._changes or self._trace.has_moved_folders:
                 self._paths.setdefault(path, TracedPath(observed.status, is_needed=True))
@@ -77,7 +80,10 @@ class RunDependencies:
                 self._time_uses[path] = TimeUse.EVIDENT if is_same_file else TimeUse.POSSIBLE
 
     def _replace_bytecode(self) -> None:
-        """Python reads a module's bytecode in place of its source, and then the source is the input."""
+        """Make the run depend on Python's sources instead of their bytecode.
+
+        Python reads a module's bytecode in place of its source, and then the source is the input.
+        """
         for path, compiled in self._trace.paths.items():
             if not (compiled.is_read and compiled.status and is_bytecode(path)):
                 continue
@@ -98,7 +104,7 @@ class RunDependencies:
         return known_tools.PYTHONS.matches(posixpath.basename(self._trace.programs[program].executable))
 
     def _drop_tool_state(self, changed: set[bytes]) -> set[bytes]:
-        """Tool state that the run has changed is no input. Returns the folders whose other names are none either.
+        """Remove changed tool state from the inputs, and return the folders whose other names do not count either.
 
         Those are the folders that it has written to, as with a log, unless it also took an input from there.
         """
@@ -118,7 +124,7 @@ class RunDependencies:
     # --- paths -----------------------------------------------------------------------------------------------------
 
     def list_paths(self) -> dict[bytes, PathCondition]:
-        """The conditions, with each folder before its contents."""
+        """Return the conditions on paths, with each folder before its contents."""
         conditions: dict[bytes, PathCondition] = {}
         implied: set[bytes] = set()
         for path, seen in sorted(self._paths.items()):
@@ -134,6 +140,7 @@ class RunDependencies:
         status, use = seen.status, max(self._uses.find_time_use(path, seen), self._time_uses.get(path, TimeUse.NONE))
         needs_times = use is TimeUse.EVIDENT
         has_times = needs_times or (use is TimeUse.POSSIBLE and not self._is_by_content)
+        # An output needs a weaker condition than an input. Otherwise a run's own result would make the next one miss.
         if not (needs_times or seen.is_read or self._trace.has_moved_folders):
             output = self._describe_append(path, seen)
             if output is None and not (has_times or seen.is_needed):
@@ -144,6 +151,7 @@ class RunDependencies:
                 return output
         if status is None or not stat.S_ISREG(status.mode):
             return PathCondition(status, has_times=has_times, needs_times=needs_times)
+        # A write without truncation leaves earlier bytes in the result.
         is_read = seen.is_read or seen.write in (FirstWrite.OPENED, FirstWrite.APPENDED)
         if is_read:
             check_closed(path, status)
@@ -163,7 +171,10 @@ class RunDependencies:
         )
 
     def _may_hash_unread(self, path: bytes, status: FileStatus) -> bool:
-        """A run can examine far more files than it could have read."""
+        """Return whether to hash a file that was only examined, and count it against the budget.
+
+        A run can examine far more files than it could have read.
+        """
         if status.size > self._room_for_unread or not status.rights & MAY_READ:
             return False
         try:
@@ -174,7 +185,10 @@ class RunDependencies:
         return True
 
     def _describe_append(self, path: bytes, seen: TracedPath) -> PathCondition | None:
-        """A file is no input to a run that only appends to it, but a program may begin an empty one with a header."""
+        """Return the condition for a file that the run has only appended to, or else None.
+
+        A file is no input to a run that only appends to it, but a program may begin an empty one with a header.
+        """
         status, change = seen.status, self._changes.get(path)
         is_append = seen.write is FirstWrite.APPENDED and (change is None or change.kind is EntryKind.APPENDED)
         if not is_append or not (status or change) or (status and not stat.S_ISREG(status.mode)):
@@ -195,12 +209,18 @@ class RunDependencies:
         )
 
     def _appends_unseen(self, seen: TracedPath) -> bool:
-        """A test by name can show the size of a file, and for a new one it shows that the file is absent."""
+        """Return whether the run has appended to a file without testing it.
+
+        A test by name can show the size of a file, and for a new one it shows that the file is absent.
+        """
         is_tested = len(seen.lookups) > 1 and seen.status is None
         return not (is_tested or seen.is_needed or any(seen.examiners.values()))
 
     def _describe_earlier_output(self, path: bytes, seen: TracedPath) -> PathCondition | None:
-        """A file that the run has found and then replaced without reading it counts only as present."""
+        """Return the condition for an output that existed before the run, or else None.
+
+        A file that the run has found and then replaced without reading it counts only as present.
+        """
         status, change = seen.status, self._changes.get(path)
         if status is None or not stat.S_ISREG(status.mode) or seen.write not in _REPLACING or path in self._moved:
             return None
@@ -210,6 +230,7 @@ class RunDependencies:
         return PathCondition(status, output=use, modes=(stat.S_IMODE(status.mode),), is_empty=not status.size)
 
     def _describe_folder(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        """Return the condition for a folder of `mkdir -p`, if finding it and making it give the same result."""
         if not (seen.lookups and self._programs[seen.lookups[0]].ensures_folder(path)):
             return None
         above = (self._trace.paths.get(folder) for folder in sorted(parents(path), reverse=True))
@@ -232,6 +253,7 @@ class RunDependencies:
         return condition if is_usual else None
 
     def _describe_output(self, path: bytes, seen: TracedPath) -> PathCondition | None:
+        """Return the condition for a file that the run writes whatever it finds there, or else None."""
         status, change = seen.status, self._changes.get(path)
         if not seen.write or change is None or change.content is None or (status and not stat.S_ISREG(status.mode)):
             return None
@@ -246,7 +268,10 @@ class RunDependencies:
         return PathCondition(status, output=use, may_be_absent=seen.creation_mode == mode, modes=(mode, change.mode))
 
     def _classify_output(self, path: bytes, seen: TracedPath, change: PathEntry) -> OutputUse:
-        """The call that writes a file looks it up once. Any other lookup is a test."""
+        """Return how a file was written, or `NONE` if its earlier state may have mattered.
+
+        The call that writes a file looks it up once. Any other lookup is a test.
+        """
         writer, programs = self._programs[seen.writer], self._programs
         if change.kind is not EntryKind.FILE or seen.write is FirstWrite.APPENDED or not seen.lookups:
             return OutputUse.NONE
@@ -265,7 +290,7 @@ class RunDependencies:
     # --- listings --------------------------------------------------------------------------------------------------
 
     def list_listings(self) -> Iterator[ListingCondition]:
-        """The conditions. If a folder changed during the run, they contradict each other."""
+        """Yield the conditions on listings. If a folder changed during the run, they contradict each other."""
         for listing in self._trace.listings:
             if listing.path in self._changed_folders:
                 continue

@@ -41,7 +41,10 @@ def read_status(path: bytes, earlier: FileStatus | None) -> FileStatus | None:
 
 
 def _is_unchanged(found: os.stat_result, earlier: FileStatus) -> bool:
-    """Rights that come from a group can change without the file."""
+    """Return whether `lstat` proves that an earlier status still holds.
+
+    Rights that come from a group can change without the file.
+    """
     now = found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     before = earlier.mode, earlier.size, earlier.modified_ns, earlier.changed_ns, earlier.inode
     is_link = bool(earlier.target)  # a new one can get the same inode and time
@@ -77,6 +80,7 @@ def hash_version(path: bytes, status: FileStatus) -> bytes:
     name = f"digests/{digest_of(path).hex()}"
     with contextlib.suppress(OSError):
         stored = run_store.locate(name).read_bytes()
+        # The second half ties the digest to this version, and also exposes a damaged file.
         if stored[32:] == digest_of((status.version, stored[:32])):
             return stored[:32]
     digest = _hash(path, status)

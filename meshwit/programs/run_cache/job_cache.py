@@ -37,7 +37,10 @@ _NOT_STORED: Final = CacheUse(miss="no result is stored for this command, stdin 
 
 
 class JobCache:
-    """For runs that get these `variables`. Thread-safe. An error of the disk is a miss, or leaves a run unstored."""
+    """Restores and describes the runs of one job, which all get these `variables`.
+
+    It is thread-safe. An error of the disk is a miss, or leaves a run unstored.
+    """
 
     def __init__(self, folder: CallerFolder, variables: Mapping[str, str], devices: OwnDevices | None = None) -> None:
         self._folder, self._path = folder, os.path.realpath(os.fsencode(folder.folder))
@@ -77,6 +80,7 @@ class JobCache:
             found = self._find_elsewhere(run, request) or found
         if isinstance(found, CacheUse):
             return run._replace(miss=found)
+        # The conditions were checked on this device, so the reply is trusted like that of a run here.
         reply = replace(found.make_reply(), proof=self._folder.secret, device=DEVICE_NAME)
         return run._replace(restored=pack(reply, found.run.blobs, self._folder.store))
 
@@ -93,6 +97,7 @@ class JobCache:
                 causes.append(found)
             elif not self._list_lost(found.run):
                 with contextlib.suppress(OSError):
+                    # Lookups and eviction order the entries by this time.
                     os.utime(file)
                 return found
             else:
@@ -118,6 +123,7 @@ class JobCache:
         if request.timeout_s and run.reply.seconds > request.timeout_s:
             return CacheUse(miss="the stored run took longer than the timeout")
         with contextlib.suppress(ValueError):  # `describe` reports it
+            # An entry with times has the stricter conditions, so it serves both modes.
             if is_by_content(prepared.cache_by, self._environment) or not run.is_by_content:
                 return self._compare(run, prepared, request)
         return CacheUse(miss="its result was stored by content, which ignores times")

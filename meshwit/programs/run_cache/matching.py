@@ -36,7 +36,10 @@ _USED_TIME: Final = "has another time, which counts for this run"
 
 
 class EntryMatch:
-    """One comparison. What it sees becomes the observations of the reply, so a later change is a conflict."""
+    """Compares one entry with the caller's files.
+
+    What it sees becomes the observations of the reply, so a change before the commit is a conflict.
+    """
 
     def __init__(self, run: CachedRun, folder: bytes, kinds: PathKinds) -> None:
         self.run, self._observed, self._kinds = run, TaskObservations(folder), kinds
@@ -89,12 +92,13 @@ class EntryMatch:
         return None
 
     def make_reply(self) -> RunReply:
-        """The result, once `find_miss` has found none."""
+        """Return the restored reply. Call it only after `find_miss` has returned None."""
         observed, changes = self._observed, dict(self.run.reply.changes)
         changes_system = any(path.startswith(_OF_SYSTEM) for path in changes)
         for path, condition in self.run.paths.items():
             now, short = self._statuses[path], observed.shorten(path)
             if condition.output is OutputUse.ENSURE_FOLDER:
+                # Whether the folder must be made depends on what is there now, not on what the stored run found.
                 changes.pop(short, None)
                 if now is None:
                     changes[short] = PathEntry(EntryKind.FOLDER, mode=condition.modes[0] & 0o777)
@@ -108,6 +112,7 @@ class EntryMatch:
                 observed.paths[path] = Observation(now, Dependence.NAME if is_name else dependence)
                 if condition.output is OutputUse.APPEND and condition.is_empty:
                     observed.paths[path].dependence = Dependence.EMPTINESS
+        # These get their old status, so that the commit leaves out tool state which has changed since.
         observed.paths |= {path: Observation(status) for path, status in self.run.tool_state.items()}
         observed.omitted = self.run.omitted
         return replace(self.run.reply, changes=changes, observations=observed, started=time.time())
@@ -118,6 +123,7 @@ def _has_modules(path: bytes) -> bool:
 
 
 def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> str:
+    """Return how an input violates its condition, or an empty string. The file is read only if its status differs."""
     before = condition.status
     if now == before:
         return ""

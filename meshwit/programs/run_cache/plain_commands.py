@@ -34,14 +34,14 @@ _PLAIN_ARGUMENTS: Final = {
 
 
 class PlainCommand(NamedTuple):
-    """Its words without their quotes, and the patterns by which it selects names in folders."""
+    """The words of a command without their quotes, and the patterns by which it selects names in folders."""
 
     words: tuple[bytes, ...]
     patterns: tuple[bytes, ...]
 
 
 def parse_plain(command: bytes) -> PlainCommand | None:
-    """None if it is not plain."""
+    """Parse a shell command, or return None if it is not plain."""
     calls: list[list[bytes]] = [[]]
     words: list[bytes] = []
     at, is_target = 0, False
@@ -59,6 +59,7 @@ def parse_plain(command: bytes) -> PlainCommand | None:
     if at < len(command) or not all(map(_is_plain_call, filter(None, calls))):
         return None
     parts = (part for word in filter(_is_pattern, words) for part in _unquote(word).split(b"/"))
+    # In a plain pattern, a bracket can only have been quoted, so `fnmatch` must take it literally.
     patterns = {part.replace(b"[", b"[[]") for part in parts if b"*" in part}
     return PlainCommand(tuple(map(_unquote, words)), tuple(sorted(patterns)))
 

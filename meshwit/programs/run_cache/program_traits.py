@@ -11,7 +11,7 @@ from meshwit.workspace.input_trace import TracedProgram
 
 
 class ProgramTraits:
-    """A binary in the run's `folder` is never taken for a known tool.
+    """Describes what is known of one program. A binary in the run's `folder` is never taken for a known tool.
 
     Attributes:
         name: empty unless it is installed.

@@ -40,6 +40,7 @@ class RunPrograms:
         self._read: list[dict[bytes, FileStatus]] = [{} for _ in self.traits]
         for path, seen in trace.paths.items():
             if seen.status and stat.S_ISREG(seen.status.mode) and not is_shared_library(path):
+                # A program that examines a descriptor may have inherited it, as stdin, and reads without opening.
                 inheritors = (number for number, is_named in seen.examiners.items() if seen.is_read and not is_named)
                 for number in seen.readers.union(inheritors):
                     self._read[number][path] = seen.status

@@ -22,14 +22,14 @@ def find_session_names(text: bytes) -> frozenset[bytes]:
 
 
 class RunSettings:
-    """The variables of a run, and `others` by their descriptions."""
+    """Compares the variables of a run, and `others` such as its umask, with those of an entry."""
 
     def __init__(self, variables: Mapping[bytes, bytes], others: Mapping[bytes, object]) -> None:
         self._variables, self._others = variables, others
         self._digests: dict[frozenset[bytes], SettingsDigest] = {}
 
     def summarize(self, session_names: frozenset[bytes]) -> SettingsDigest:
-        """What an entry stores."""
+        """Return the digest that an entry stores. Among the variables of a session, only the named ones count."""
         if session_names not in self._digests:
             counts_all = _ALL_NAMES in session_names
             counted = dict(self._others) | {

@@ -20,7 +20,7 @@ from meshwit.workspace.entries import Content, ContentPacker, EntryKind, PathEnt
 ANSWER_S: Final = 2.0
 """A device whose slots are all busy delays a job by this much. If lower, distant devices do not answer in time."""
 ANSWER_BYTES_MAX: Final = 32 * 10**6
-"""Of the most recently used entries."""
+"""A device answers with its most recently used entries, up to this size."""
 
 
 class OwnDevices(Protocol):
@@ -48,7 +48,7 @@ def answer_query(query: CacheQuery, host: RunHost) -> RunReply:
 
 
 class SharedEntries:
-    """What the other devices have for the folder with this `scope`. Thread-safe."""
+    """Fetches the entries that other devices have for the folder with this `scope`. Thread-safe."""
 
     def __init__(self, devices: OwnDevices, scope: str, store: BlobSource) -> None:
         self._devices, self._scope, self._store = devices, scope, store
@@ -58,6 +58,7 @@ class SharedEntries:
 
     def find(self, key: str) -> Iterator[tuple[str, CachedRun]]:
         """The entries for a command, with their devices."""
+        # The lock is held while asking, so that the runs of a job share one query.
         with self._lock:
             if self._entries is None:
                 self._entries = {}

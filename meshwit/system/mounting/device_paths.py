@@ -51,7 +51,7 @@ class DevicePaths(NamedTuple):
         return {**variables, **{name: ":".join(filter(None, (folder, variables.get(name)))) for name in names}}
 
     def including(self, paths: Iterable[bytes]) -> DevicePaths:
-        """With further paths of this device."""
+        """Return a copy that also shows these paths of this device."""
         return self._replace(bound=self.bound | {path: path for path in paths})
 
     def replacing(self, sources: Mapping[bytes, bytes]) -> DevicePaths:
@@ -94,7 +94,7 @@ def _list_drivers() -> list[tuple[bytes, bytes]]:
 
 
 def _list_libraries() -> Iterator[bytes]:
-    """In the order of the dynamic loader."""
+    """Yield the libraries that may be drivers, in the order in which the dynamic loader searches."""
     chosen = os.fsencode(os.environ.get("LD_LIBRARY_PATH", "")).split(b":")
     for folder in filter(None, (*chosen, *_DRIVER_LIBRARY_FOLDERS)):
         yield from glob.glob(os.path.join(glob.escape(os.path.abspath(folder)), b"lib*.so*"))
@@ -106,5 +106,6 @@ def _list_libraries() -> Iterator[bytes]:
 
 def _has_own_word_size(file: bytes) -> bool:
     with contextlib.suppress(OSError), open(file, "rb") as library, open("/proc/self/exe", "rb") as own:
+        # The fifth byte of an ELF file says whether it has 32 or 64 bits, and drivers often come in both.
         return library.read(5) == own.read(5)
     return False

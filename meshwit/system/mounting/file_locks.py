@@ -52,6 +52,7 @@ def exclude_lock_holders(
             is_exclusive=is_writer and size <= LOCK_FILE_BYTES_MAX,
             is_held=place < HELD_MAX and path not in changing,
         )
+        # The smallest files are the likeliest to be locks, so they get the descriptors.
         for place, (size, path) in enumerate(sorted(found.values()))
     ]
     return _lock_all(steps, patience_s)
@@ -68,6 +69,7 @@ def _identify(paths: Iterable[bytes]) -> dict[tuple[int, int], tuple[int, bytes]
 
 
 def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_s: float) -> contextlib.ExitStack:
+    """Take all locks or none. Releasing them before each pause avoids a deadlock with a program that holds one."""
     until = time.monotonic() + patience_s
     while True:
         with contextlib.ExitStack() as stack:
@@ -85,6 +87,7 @@ def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_
 def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
     is_writable = os.path.isfile(path) and os.access(path, os.W_OK)
     stack.callback(os.close, descriptor := os.open(path, (os.O_RDWR if is_writable else os.O_RDONLY) | os.O_NONBLOCK))
+    # On a local disk, the locks of `flock` and of `fcntl` do not exclude each other, so both are needed.
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     if is_writable:
         with contextlib.suppress(PermissionError):  # NFS has one kind of lock, which is now held

@@ -95,14 +95,16 @@ class NodeAttributes(NamedTuple):
 
 
 class OpenedFile(NamedTuple):
-    """`is_direct` bypasses the kernel's cache."""
+    """The reply to `open`. If it `is_direct`, reads and writes bypass the kernel's cache."""
 
     handle: int
     is_direct: bool
 
 
 class FuseFilesystem(Protocol):
-    """Methods raise OSError. A `lookup` that returns None is cached by the kernel; ENOENT is not.
+    """The operations that a `FuseConnection` needs.
+
+    Methods raise OSError. A `lookup` that returns None is cached by the kernel; ENOENT is not.
 
     Attributes:
         thread: of the program that makes the current request.
@@ -202,10 +204,12 @@ class FuseConnection:
             _Opcode.RENAME2: lambda node, body: self._rename(node, body, body[16:], _number(body[8:])),
         }
         if reports_closes:
+            # This costs a request for each `close`. But unlike a release, it arrives while the program still waits.
             self._handlers[_Opcode.FLUSH] = self._flush
 
     def serve(self) -> None:
         """Run until the mount is gone. After ENOSYS, the kernel stops making that kind of request."""
+        # The kernel refuses a buffer that could not hold the largest write with its headers.
         buffer = memoryview(bytearray(_WRITE_BYTES_MAX + 4096))
         while True:
             try:
@@ -219,6 +223,7 @@ class FuseConnection:
             if handler := self._handlers.get(code):
                 with self._lock:
                     try:
+                        # The kernel expects no reply to FORGET and INTERRUPT.
                         if (result := handler(node, buffer[_REQUEST.size : size])) is None:
                             continue
                         error, reply = 0, result
@@ -238,6 +243,7 @@ class FuseConnection:
 
     def expire_attributes(self, node: int) -> None:
         """Make the kernel ask for the attributes of a node again."""
+        # A negative offset leaves the cached pages alone.
         self._send(_INVALIDATE_INODE, 0, struct.pack("<Qqq", node, -1, 0))
 
     def _send(self, code: int, unique: int, body: bytes) -> None:
@@ -269,6 +275,7 @@ class FuseConnection:
 
     def _lookup(self, folder: int, body: memoryview) -> bytes:
         found = self._files.lookup(folder, _name(body))
+        # The node 0 stands for an absence that the kernel may cache.
         return self._pack_entry(found) if found else _ENTRY.pack(0, _FOREVER_S, 0) + bytes(_ATTRIBUTES.size)
 
     def _forget_many(self, _: int, body: memoryview) -> None:
@@ -350,6 +357,7 @@ class FuseConnection:
 
     def _list_extended_attributes(self, node: int, body: memoryview) -> bytes:
         self._files.use_extended_attributes(node, b"")
+        # A request with the size 0 asks for the length of the list, instead of the list.
         return b"" if _number(body) else bytes(8)
 
     def _measure_disk(self, *_: object) -> bytes:
@@ -359,6 +367,7 @@ class FuseConnection:
 
 
 def _pack_opened(opened: OpenedFile) -> bytes:
+    # By default, each `open` drops the file's pages. They can stay, since another version would be another node.
     return _OPENED.pack(opened.handle, _KEEP_CACHE | (_DIRECT_IO if opened.is_direct else 0))
 
 

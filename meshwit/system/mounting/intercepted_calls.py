@@ -18,7 +18,7 @@ from meshwit.system.mounting.launcher import CONNECT, PTRACE_TRACEME
 from meshwit.system.mounting.local_services import read_service_port
 
 _REQUEST: Final = struct.Struct("=QI4xi12xi4xQ32x")
-"""Its key, the thread, the number of the call, and the first two arguments."""
+"""A request holds its key, the thread, the number of the call, and the first two arguments."""
 _RESPONSE: Final = struct.Struct("=QqiI")
 _RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
 
@@ -34,6 +34,7 @@ def answer_calls(notifications: int, is_allowed: Callable[[int], bool], release:
     poll = select.poll()
     poll.register(notifications, select.POLLIN)
     with open(notifications, "rb", buffering=0):
+        # The kernel reports POLLHUP once no process uses the filter.
         while poll.poll()[0][1] == select.POLLIN:
             with contextlib.suppress(OSError):  # the call was interrupted
                 fcntl.ioctl(notifications, _RECEIVE, request := bytearray(_REQUEST.size))

@@ -61,7 +61,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def send_message(channel: socket.socket, message: tuple[Any, ...], descriptors: Sequence[int] = ()) -> None:
-    """Raises OSError."""
+    """Send a message, and with it copies of these descriptors. Raises OSError."""
     data = marshal.dumps(message, 4)
     data = len(data).to_bytes(4, "little") + data
     sent = socket.send_fds(channel, [data], descriptors) if descriptors else 0
@@ -102,6 +102,7 @@ class ViewLauncher:
         """Obey until the socket is closed."""
         wake, waker = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(waker, warn_on_full_buffer=False)
+        # Python writes to the wakeup descriptor only for signals that have a handler.
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with contextlib.suppress(ConnectionError):
             while True:
@@ -131,6 +132,7 @@ class ViewLauncher:
             send_message(self._channel, reply)
 
     def _mount(self, user: int, group: int, folder: bytes) -> None:
+        # Without privileges, a process may map only its own ids, and its group only after denying `setgroups`.
         maps = {"setgroups": "deny", "uid_map": f"{user} {os.geteuid()} 1", "gid_map": f"{group} {os.getegid()} 1"}
         _call("unshare", _CLONE_NEWUSER | _CLONE_NEWNS)
         for name, text in maps.items():
@@ -146,18 +148,23 @@ class ViewLauncher:
         for source, target in binds:
             _call("mount", source, self._folder + target, None, ctypes.c_ulong(_MS_RBIND), None)
         os.chdir(self._folder)
+        # With "." twice, the old root is stacked on the new one, and needs no folder of its own; see pivot_root(2).
         if hasattr(_libc, "pivot_root"):
             _call("pivot_root", b".", b".")
         else:
             _call("syscall", ctypes.c_long(_PIVOT_ROOT.get(os.uname().machine, -1)), b".", b".")
         _call("umount2", b".", _MNT_DETACH)
         os.chdir("/")
+        # From here on, an import would find the caller's files instead of this Python's.
         sys.path.clear()
         self._root = os.open("/", os.O_RDONLY | os.O_DIRECTORY)
         return ("entered",)
 
     def _cover(self, folder: bytes, lower: bytes, kept: Sequence[bytes]) -> None:
-        """Overlays in user namespaces need Linux 5.11. A failure leaves the folder as it was."""
+        """Mount an empty overlay on a folder; see `LauncherLink.cover`.
+
+        Overlays in user namespaces need Linux 5.11. A failure leaves the folder as it was.
+        """
         with contextlib.ExitStack() as descriptors, contextlib.ExitStack() as mounts:
 
             def hold(path: bytes, flags: int) -> int:
@@ -168,6 +175,7 @@ class ViewLauncher:
                 _call("mount", kind, folder, kind, ctypes.c_ulong(_MS_NOSUID_NODEV), options)
                 mounts.callback(_call, "umount2", folder, _MNT_DETACH)
 
+            # The new mounts hide these paths, but a descriptor still reaches them.
             sources = {path: b"/proc/self/fd/%d" % hold(path, _O_PATH) for path in kept}
             mount(b"tmpfs", b"")
             os.mkdir(upper := folder + b"/upper")
@@ -215,6 +223,7 @@ class ViewLauncher:
         umask: int,
         descriptors: Sequence[int],
     ) -> tuple[str, int]:
+        # Orphans then become children of this process, where `_reap` and `_clear` find them.
         _call("prctl", _PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         os.umask(umask)
         for descriptor in descriptors[3:]:
@@ -232,7 +241,7 @@ class ViewLauncher:
         os.execve(arguments[0], list(arguments), variables)
 
     def _reap(self) -> bool:
-        """Returns whether children are left."""
+        """Collect ended children, resume traced ones, and report the program's end. Returns whether any are left."""
         code, has_children = None, True
         try:
             while (event := os.waitpid(-1, os.WNOHANG | _WAIT_FOR_ALL))[0]:
@@ -255,7 +264,10 @@ class ViewLauncher:
         return "descendants", self._reap()
 
     def _clear(self) -> tuple[str]:
-        """Orphans become children of this process, so killing children until none is left reaches all descendants."""
+        """Kill all descendants.
+
+        Orphans become children of this process, so killing children until none is left reaches all descendants.
+        """
         with contextlib.suppress(ChildProcessError):
             while True:
                 while os.waitpid(-1, os.WNOHANG | _WAIT_FOR_ALL)[0]:
@@ -288,7 +300,11 @@ def _build_filter(machine: str, *, is_watching: bool) -> list[tuple[int, int, in
 def _start_session(
     arguments: Sequence[bytes], variables: Mapping[bytes, bytes], streams: Sequence[int], *, is_traced: bool
 ) -> int:
-    """Only signals and forks stop a traced process. Where tracing is forbidden, it simply runs."""
+    """Start a program in a new session, and return its process id.
+
+    Only signals and forks stop a traced process. Where tracing is forbidden, it simply runs.
+    """
+    # An ignored signal stays so across `exec`. Python ignores the last two, and a background process may the others.
     ignored = signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ
     if not is_traced:
         with contextlib.suppress(NotImplementedError):  # Pythons built for old C libraries, such as conda's, must fork
@@ -309,6 +325,7 @@ def _start_session(
             for number in ignored:
                 signal.signal(number, signal.SIG_DFL)
             os.close(starting)
+            # The program must not start before it is traced, or its first children would be missed.
             os.read(go, 1)
             os.execve(arguments[0], list(arguments), variables)
         finally:
@@ -335,6 +352,7 @@ def _list_children() -> list[int]:
     children = []
     with contextlib.suppress(OSError), open(f"/proc/self/task/{os.getpid()}/children", "rb") as file:
         return list(map(int, file.read().split()))
+    # Only kernels with CONFIG_PROC_CHILDREN have that file.
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
             if int(file.read().rpartition(b")")[2].split()[1]) == os.getpid():

@@ -46,7 +46,10 @@ class LaunchedProcess:
         self._owner, self._ended = owner, threading.Event()
 
     def wait(self, timeout: float | None = None) -> int:
-        """Only one thread may wait without a timeout; any other learns the result from it."""
+        """Wait for the program, and return its exit code.
+
+        Only one thread may wait without a timeout; any other learns the result from it.
+        """
         if timeout is not None and not self._ended.wait(timeout):
             raise subprocess.TimeoutExpired("", timeout)
         if self.returncode is None:
@@ -136,6 +139,7 @@ class LauncherLink:
 
     def replace_launcher(self, arguments: Sequence[str], folder: Path, variables: Mapping[str, str]) -> None:
         """Let the launcher become a program."""
+        # A successful `exec` closes the socket, so only a failure has a reply.
         with contextlib.suppress(ConnectionResetError):
             self._request(("exec", list(map(os.fsencode, arguments)), os.fsencode(folder), _encode(variables)))
 
@@ -150,11 +154,11 @@ class LauncherLink:
         return self.has_descendants
 
     def list_descendants(self) -> list[psutil.Process]:
-        """Those processes, if this link has started the launcher."""
+        """Return the processes that programs have left running, if this link has started the launcher."""
         return SYSTEM.descendants(self._process.pid) if self._process else []
 
     def kill_descendants(self) -> None:
-        """Kill those processes."""
+        """Kill the processes that programs have left running."""
         self._request(("clear",))
 
     def _request(self, message: tuple[Any, ...], descriptors: Sequence[int] = ()) -> tuple[tuple[Any, ...], list[int]]:

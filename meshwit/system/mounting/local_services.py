@@ -49,7 +49,10 @@ def read_service_port(thread: int, descriptor: int, address: int) -> int:
 
 
 def _may_be_tcp(thread: int, descriptor: int) -> bool:
-    """The C library connects UDP sockets without sending anything, to sort the addresses of a name."""
+    """Return False if a socket is known not to use TCP.
+
+    The C library connects UDP sockets without sending anything, to sort the addresses of a name.
+    """
     try:
         return b"TCP" in os.getxattr(f"/proc/{thread}/fd/{descriptor}", "system.sockprotoname")
     except OSError:
@@ -57,7 +60,10 @@ def _may_be_tcp(thread: int, descriptor: int) -> bool:
 
 
 def _list_name_servers() -> list[str]:
-    """A view has this device's `resolv.conf`, so its programs mean this device's servers."""
+    """Return the addresses of this device's name servers.
+
+    A view has this device's `resolv.conf`, so its programs mean this device's servers.
+    """
     named = []
     with contextlib.suppress(OSError), open("/etc/resolv.conf", encoding="ascii", errors="replace") as file:
         named = re.findall(r"(?m)^nameserver[ \t]+([\da-f.:]+)", file.read())

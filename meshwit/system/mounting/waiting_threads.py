@@ -25,12 +25,13 @@ _reader: Final = ThreadPoolExecutor(1, "meshwit-inspection")
 
 
 def read_executable(thread: int) -> bytes:
-    """The path of its binary."""
+    """Return the path of a thread's binary."""
     return os.readlink(b"/proc/%d/exe" % thread)
 
 
 def read_arguments(thread: int) -> bytes:
-    """Its arguments, each ended by a null byte."""
+    """Return the arguments of a thread's program, each ended by a null byte."""
+    # That folder has two links, and one more for each thread. A single thread needs no guard; see `_read_whole`.
     is_alone = os.stat(f"/proc/{thread}/task").st_nlink <= 3
     if is_alone and len(arguments := _read(thread, "cmdline", _ARGUMENT_BYTES)) < _ARGUMENT_BYTES:
         return arguments
@@ -38,12 +39,12 @@ def read_arguments(thread: int) -> bytes:
 
 
 def read_variables(thread: int) -> dict[bytes, bytes]:
-    """Those with which its program was started."""
+    """Return the environment variables with which a thread's program was started."""
     return dict(entry.partition(b"=")[::2] for entry in _read_whole(thread, "environ").split(b"\0"))
 
 
 def read_working_folder(thread: int) -> bytes:
-    """The path of its working directory."""
+    """Return the path of a thread's working directory."""
     return os.readlink(b"/proc/%d/cwd" % thread)
 
 
@@ -57,7 +58,7 @@ def read_creation_mode(thread: int) -> int | None:
 
 
 def read_umask(thread: int) -> int:
-    """Its current umask."""
+    """Return a thread's current umask."""
     if not (fields := _read(thread, "status").partition(b"\nUmask:")[2].split()):
         raise OSError(errno.ESRCH, "the thread has ended")
     return int(fields[0], 8)
@@ -86,7 +87,10 @@ def _read_call(thread: int) -> list[int]:
 
 
 def _read_whole(thread: int, name: str) -> bytes:
-    """The wait is limited: another thread of the process may hold the lock of its memory, and wait for the server."""
+    """Read a file of `/proc` that shows the memory of a process.
+
+    The wait is limited: another thread of the process may hold the lock of its memory, and wait for the server.
+    """
     return _reader.submit(Path(f"/proc/{thread}/{name}").read_bytes).result(WAIT_S)
 
 

@@ -48,10 +48,14 @@ class CallChanges:
             return destination.apply(attempt, label, self._plan_record(attempt, run))
 
     def _restore(self, changes: Entries) -> Entries:
+        """Return changes with the submitter's absolute paths in place of the stand-in's."""
         return move_changes(changes, self.stand_in.root + b"/", b"/") if self.stand_in else changes
 
     def _identify(self, attempt: Attempt, item: int) -> RecordedRun:
-        """Folders and tool state are left out, because they are made by whichever call comes first."""
+        """Return a record whose key is equal for repeats of an item that write the same.
+
+        Folders and tool state are left out, because they are made by whichever call comes first.
+        """
         files = {
             path: change
             for path, change in attempt.changes.items()
@@ -64,6 +68,7 @@ class CallChanges:
     def _plan_record(self, attempt: Attempt, run: RecordedRun | None) -> CompletionRecord:
         log, changes, of_others = self._log, Entries(), set[bytes]()
 
+        # This runs before the folder changes, while it still shows whether others have written to an appended file.
         def note(made: Entries, _conflicts: list[str], tool_state: Set[bytes]) -> None:
             changes.update(log.keep_changes(self._restore(drop_tool_state(made, tool_state))))
             of_others.update(log.list_foreign_appends(changes))

@@ -42,7 +42,7 @@ _EXPORT_BATCH: Final = 256
 
 
 class FolderArrival:
-    """Takes the sets of one job in their order. Methods raise OSError and ValueError.
+    """Applies the change sets of one job in their order. Methods raise OSError and ValueError.
 
     Args:
         fetch: makes sure that this device has a blob.
@@ -69,6 +69,7 @@ class FolderArrival:
     def add(self, change_set: ChangeSet) -> None:
         """Apply a set unless the folder has it."""
         if not self._log.has(change_set):
+            # Taking the lock reads what other processes have applied, so the test is repeated.
             with self._log.locked():
                 if not self._log.has(change_set):
                     self._apply(change_set)
@@ -78,6 +79,7 @@ class FolderArrival:
 
     def _apply(self, change_set: ChangeSet) -> None:
         log, logged = self._log, LoggedSet(change_set, is_foreign=True)
+        # An unmounted drive can leave an empty folder behind, in which all files would seem deleted.
         if not (log.folder.is_dir() and is_mounted(self._mount_point)):
             raise FileNotFoundError(errno.ENOENT, "the job's folder is missing", str(log.folder))
         changes = {path: change for path, change in change_set.changes.items() if change.kind is not EntryKind.OMITTED}
@@ -94,6 +96,7 @@ class FolderArrival:
             log.append(replace(logged, is_rejected=True))
             return
         self.state.add(change_set)
+        # From here on, `_is_as_expected` compares with the state after this set.
         staying, placed, owned = of_others | differing.intersection(change_set.updated), Entries(), []
         for path, change in sorted(changes.items()):
             if self._make_way(path, change, logged, placed, must_stay=path in staying):
@@ -173,6 +176,7 @@ class FolderArrival:
         return stat.S_ISREG(status.st_mode) and (status.st_mtime_ns == change.modified_ns or not status.st_size)
 
     def _is_from_job(self, path: bytes) -> bool:
+        """Return whether the job, rather than the user, has written the present version of a file."""
         if (status := status_of(self._file(path))) is None or self._log.has_written(self._locate(path)):
             return status is not None
         return any(SYSTEM.changed_at_ns(status) in period for period in self._log.list_busy_periods())
@@ -213,6 +217,7 @@ def export_changes(
 
 
 def _commit(destination: Destination, folder: Path, changes: Entries, record: CompletionRecord) -> None:
+    """Apply changes to whatever is there now. Conflicts with the user's files must have been resolved before."""
     paths = {part for changed in changes for part in (*parents(changed), changed)}
     seen = {path: describe_status(status_of(folder / os.fsdecode(path))) for path in paths}
     destination.begin_next_round()
@@ -228,6 +233,7 @@ def _fetch_parts(state: PathState, fetch: Callable[[StoredContent], None]) -> No
 
 
 def _has_state(file: Path, state: PathState, store: BlobSource, fetch: Callable[[StoredContent], None]) -> bool:
+    """Return whether a path has this state. Contents are compared only if size and times leave that open."""
     status, entry = status_of(file), state.entry
     if status is None or describe_status(status).kind is not entry.kind:
         return status is None and entry.kind in (EntryKind.ABSENT, EntryKind.OMITTED)

@@ -124,8 +124,10 @@ class ChangeLog:
     def locked(self) -> Iterator[None]:
         """Keep other processes from adding sets, and learn of those that they have added."""
         with hold_lock(self.file.with_suffix(".lock")):
+            # Recovery removes the entry of a transaction that it reverses, so it must precede the reading.
             recover([self._folder_lock])
             self._catch_up()
+            # A half-written entry would hide all that are appended after it.
             if (status := status_of(self.file)) and status.st_size > self._reader.offset:
                 os.truncate(self.file, self._reader.offset)
             yield

@@ -54,7 +54,7 @@ class RecordedRun(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def identity(self) -> tuple[bytes, int, int]:
-        """Equal if two leaders have made the same try, of which only one may count."""
+        """A key that is equal if two leaders have made the same try, of which only one may count."""
         return self.key, self.generation, self.tries * self.is_retried
 
 
@@ -108,7 +108,7 @@ class PathState(NamedTuple):
 
     @property
     def parts(self) -> list[Content]:
-        """Its content."""
+        """The pieces of the file's content, in their order."""
         return [self.entry.content or b"", *self.appended]
 
     def write(self, file: BinaryIO, store: BlobSource) -> None:
@@ -129,7 +129,7 @@ class PathState(NamedTuple):
 
 
 def decode_sets(encoded: Iterable[bytes]) -> Iterator[ChangeSet]:
-    """Raises ValueError."""
+    """Decode change sets one at a time. Raises ValueError for an invalid one."""
     return (msgspec.msgpack.decode(data, type=ChangeSet) for data in encoded)
 
 
@@ -169,6 +169,7 @@ class FolderState:
             self._add_software(change_set.software)
         self.is_stale |= change_set.is_incomplete
         self.is_incomplete |= change_set.is_incomplete
+        # All changes refer to the state before the set, as in a swap, so none is stored until all are known.
         after = {path: self._follow(path, change_set.changes) for path in change_set.changes}
         self.paths |= after
         self.changed |= after
@@ -195,6 +196,7 @@ class FolderState:
         }
 
     def _follow(self, path: bytes, changes: Entries) -> PathState:
+        """Return the state of a path after a set of changes."""
         change, before = changes[path], self.find(path)
         if change.same_as and not change.is_file and change.same_as in changes:
             change = changes[change.same_as]

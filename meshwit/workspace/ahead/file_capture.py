@@ -30,10 +30,11 @@ far, and the number of versions grows with its logarithm."""
 
 
 class FileCapture:
-    """For one term of a training. Methods raise OSError."""
+    """Scans the folder of a training during one leader's term, and logs what changes. Methods raise OSError."""
 
     def __init__(self, log: ChangeLog) -> None:
         self._log = log
+        # An interrupted term may have written files that it never logged. Leaving those out makes them count as new.
         periods = log.list_busy_periods()
         self._known = {
             path: (status.st_size, status.st_mtime_ns)
@@ -62,6 +63,7 @@ class FileCapture:
             for thread in threads:
                 thread.join()
         self._capture(is_last=True)
+        # The log is complete now. After an interruption the file stays, and its time marks the end of the period.
         alive.unlink()
 
     def _send_heartbeats(self, alive: Path) -> None:

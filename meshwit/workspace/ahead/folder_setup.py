@@ -11,7 +11,7 @@ RUN_ENDED: Final = b"e/\0"
 
 
 class FolderSetup(NamedTuple):
-    """For one term of a job.
+    """The folder, change log and variables with which one leader runs a job.
 
     Attributes:
         folder: the submitter's, or a stand-in.

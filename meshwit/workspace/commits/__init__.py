@@ -14,15 +14,16 @@ Invariants:
 
 - The attempts that count give the result of running them one after another, in the order of their commits. The
   exceptions are in `docs/reference/path-kinds.md`.
-- An attempt never replaces or deletes a version that it has not seen.
+- An attempt never replaces or deletes a version that it has not seen. The exceptions are live files, those of a
+  training, and settings that another task of the job has written. There the last version wins.
 - A replaced or deleted file is renamed, not removed, so that `undo` can restore it.
 - A task's changes and the record that calls it done are one transaction. A resumed job neither loses nor repeats it.
 - Changes may come from a device that is not trusted, so every path is checked before it is used.
 
 Threads. Any thread or process may commit. Locks are taken in this order: that of the `Destination`, the folder's lock
 file, which excludes other processes, and `FOLDER_LOCK`, which keeps this process from copying a half-changed folder.
-The user's own programs take no lock, so the files to be replaced are checked once more after staging. A timer thread
-syncs new files in groups; see `sync_groups`.
+Before all these, an attempt from a view locks the files that it has opened. Most of the user's programs take no lock,
+so the files to be replaced are checked once more after staging. A timer thread syncs new files; see `sync_groups`.
 
 Failures. An exception reverses the transaction before it propagates. After a kill or a power cut, the next process to
 lock the folder does so, unless the folder shows that all steps were taken. The `journal` explains what is synced when.

@@ -25,7 +25,7 @@ def select_judged(changes: Entries) -> Entries:
 
 
 class BorrowedRuns:
-    """Those of one job."""
+    """Learns from the members' runs how one job uses files, and checks the lenders' runs against that."""
 
     def __init__(self) -> None:
         self._has_reported = False

@@ -153,6 +153,7 @@ class Destination:
             return self._commit(attempt, label, record)
 
     def _commit(self, attempt: Attempt, label: str, record: CompletionRecord) -> AppliedAttempt | Discard:
+        # Nothing needs a journal, but the attempt's output can still be based on outdated files.
         if not attempt.changes:
             with FOLDER_LOCK:
                 conflicts, edits = check_inputs(attempt, self._job_changes)
@@ -161,6 +162,7 @@ class Destination:
             record.write()
             return AppliedAttempt(Approval({}, set()), [], edits=edits)
         with self._lock:
+            # A journal can expire or be deleted while its job is running.
             if self._journal is None or not self._journal.path.exists():
                 self._journal = FolderJournal.create(self._folder, self.job, self.title)
                 if self._has_work_in_place:
@@ -173,12 +175,14 @@ class Destination:
                 outcome = self._apply(self._journal, attempt, label, record)
                 if isinstance(outcome, Discard) and outcome.paths and attempt.tool_state >= set(outcome.paths):
                     outcome = self._apply(self._journal, attempt, label, record)  # it changed during staging
+            # Pruning locks the folders of the journals that it shrinks, so this one must be unlocked by now.
             if self._unpruned_bytes > undo.PRUNE_EVERY_BYTES:
                 self._unpruned_bytes = 0
                 undo.prune()
         return outcome
 
     def _check_paths(self, attempt: Attempt) -> Discard | None:
+        """Discard an attempt whose changes are malformed or leave the folder, before any of its paths is used."""
         for path, change in attempt.changes.items():
             try:
                 check_inside(path.removeprefix(b"/") if attempt.observations or attempt.is_home else path)
@@ -199,6 +203,7 @@ class Destination:
     def _apply(
         self, journal: FolderJournal, attempt: Attempt, label: str, record: CompletionRecord
     ) -> AppliedAttempt | Discard:
+        """Validate, stage and commit an attempt. The journal must be locked."""
         conflicts, edits = check_inputs(attempt, self._job_changes)
         if conflicts:
             return describe_conflict(conflicts)
@@ -219,14 +224,17 @@ class Destination:
         plan.transaction.records = [(os.fsencode(file.absolute()), _size_of(file)) for file in record.files]
         try:
             with journal.staging([file.spare for file in plan.staged]):
+                # Hard links come last, since they may refer to other staged files.
                 for file in sorted(plan.staged, key=lambda staged: bool(staged.change.same_as)):
                     with _naming_errors(file.path):
                         plan.stage(file, self._store)
                 plan.check_spellings()
+                # Staging and syncing can take seconds, so they precede the lock that keeps runs from getting copies.
                 journal.sync_ahead(plan.transaction, always=self.syncs_at_once)
                 with FOLDER_LOCK:
                     if attempt.can_repeat and (edited := self._find_edited(plan.transaction, current)):
                         return describe_conflict(edited)
+                    # A staged file may be a second name of its blob, and an output must not appear with a hard link.
                     remove_transient(attempt.changes, self._store)
                     notes = journal.commit(plan.transaction, record.write)
         except (OverflowError, ValueError) as reason:
@@ -246,6 +254,7 @@ class Destination:
 
     def _look_up_all(self, attempt: Attempt) -> dict[bytes, CurrentPath]:
         current: dict[bytes, CurrentPath] = {}
+        # Parents come first. Below one that is not a folder yet, `lstat` could follow a link to unrelated files.
         for path in sorted(attempt.paths):
             above = (parent for parent in parents(path) if parent in attempt.changes)
             is_new = any(current[parent].entry.kind is not EntryKind.FOLDER for parent in above)  # such as a link
@@ -285,8 +294,10 @@ class Destination:
             return CurrentPath()
         entry, listed_as = describe_status(status), listed_spelling(self._folder, path)
         if getattr(status, "st_reparse_tag", 0) & _JUNCTION_BIT:
+            # A junction of Windows looks like a folder, but leads elsewhere as a link does.
             entry = PathEntry(EntryKind.LINK)
         change, seen = attempt.changes.get(path), attempt.seen.get(path, ABSENT_ENTRY)
+        # Comparing contents reads both files, so it is done only where it can save a conflict.
         may_collide = path in self._written or seen.version != entry.version or not attempt.is_finished
         return CurrentPath(
             entry,
@@ -326,7 +337,10 @@ def _is_being_written(file: Path, path: bytes, attempt: Attempt) -> bool:
 
 
 def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
-    """A lock in a view does not meet those of other programs, so the attempt must count while they hold none."""
+    """Keep other programs from locking what an attempt has opened. Raises BlockingIOError if one holds a lock.
+
+    A lock in a view does not meet those of other programs, so the attempt must count while they hold none.
+    """
     if SYSTEM.name != "linux" or attempt.observations is None or not attempt.can_repeat:
         return contextlib.ExitStack()
     paths = attempt.observations.list_lockable(attempt.changes)
@@ -341,5 +355,6 @@ def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
 
 
 def _size_of(file: Path) -> int:
+    """Return the size to which a reversal cuts a record file: -1 removes it, and a pipe or device is never cut."""
     status = status_of(file)
     return -1 if status is None else status.st_size if stat.S_ISREG(status.st_mode) else 2**62

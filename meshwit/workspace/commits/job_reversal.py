@@ -84,6 +84,7 @@ class _Reversal:
                 return False
             transaction, obstructed = record.transaction, journal.path / f"obstructed-{offset}"
             if record.phase is Phase.REVERSED:
+                # The user may have cleared what was in the way of an earlier undo.
                 paths = obstructed.read_bytes().split(b"\0") if obstructed.exists() else []
                 if (transaction := _select_leftovers(transaction, set(paths))) == Transaction(transaction.at_ns):
                     return True
@@ -119,13 +120,17 @@ class _Reversal:
         existed.update(step.spare for step in transaction.renamed)
         existed.update(step.path for step in transaction.attributes if step.path not in targets)
         new = {step.path for step in transaction.placed if step.spare in staged} - existed
+        # A file that the job has created and later replaced counts only as removed.
         self.restored -= complete(new)
         self.restored |= complete(existed - left.keys())
         self.removed |= complete(new - left.keys() - absent)
 
 
 def _describe_lost_original(transaction: Transaction) -> str:
-    """Kept files expire. Those in the job's folder can also be changed, by a command such as `find -exec`."""
+    """Return why a file that a transaction has kept cannot be restored, or an empty string.
+
+    Kept files expire. Those in the job's folder can also be changed, by a command such as `find -exec`.
+    """
     for step in transaction.taken:
         if step.is_moved or step.path in transaction.tool_state:
             continue

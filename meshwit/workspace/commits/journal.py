@@ -143,6 +143,7 @@ class FolderJournal:
         path = path or journal_path(folder, job)
         path.parent.mkdir(0o700, parents=True, exist_ok=True)
         path.mkdir(exist_ok=True)
+        # Files are kept by renaming them, which works only within one disk.
         kept = path / "kept" if _is_same_disk(path, folder) else folder / KEPT_FOLDER / path.name
         header = JournalHeader(job, title, os.fsencode(folder), os.fsencode(kept), mount_point=find_mount_point(folder))
         journal = cls(path, header)
@@ -155,12 +156,12 @@ class FolderJournal:
 
     @property
     def has_header(self) -> bool:
-        """False if the header is damaged. Then the folder is unknown, and only the job's id is left."""
+        """Whether the header is intact. If not, the folder is unknown, and only the job's id is left."""
         return bool(self.header.folder)
 
     @property
     def has_folder(self) -> bool:
-        """False while the folder or its drive is missing. Its files would all seem deleted, so nothing is settled."""
+        """Whether the folder and its drive are present. If not, all files would seem deleted, so nothing is settled."""
         return self.has_header and is_mounted(self.header.mount_point) and self.folder.is_dir()
 
     @property
@@ -289,16 +290,19 @@ class FolderJournal:
         self._group.additions += transaction.only_adds
         if not transaction.only_adds or self._group.additions <= SYNCED_ADDITIONS_MAX:
             sync_paths([self.file.path])
+        # From here on the folder changes. If a step raises, `staging` finds the unfinished record and reverses it.
         steps.take()
         if transaction.needs_phases:
             self._advance(offset, transaction, Phase.PLACING)
         steps.place()
+        # This precedes the last phase, so that an interruption reverses the task's record together with its files.
         record()
         self._advance(offset, transaction, Phase.DONE)
         return list(steps.notes.values())
 
     def undo(self, record: JournalRecord) -> dict[bytes, str]:
         """Within `locked`: reverse a transaction. The files that it created are kept too. Returns notes."""
+        # The record is merely marked as unfinished. Leaving the block reverses it, as recovery would after a kill.
         with self._unfinished(record.offset, record.transaction.list_staged(), is_undo=True) as notes:
             self._advance(record.offset, record.transaction, Phase.PLACING)
         return notes
@@ -313,6 +317,10 @@ class FolderJournal:
 
     @contextlib.contextmanager
     def _unfinished(self, offset: int, staged: list[bytes], *, is_undo: bool = False) -> Iterator[dict[bytes, str]]:
+        """Note a record in the lock file during a block, and settle it afterwards.
+
+        An exception, an undo and the recovery after a kill thus share one way of reversing a record.
+        """
         assert self._lock is not None
         notes: dict[bytes, str] = {}
         data = msgspec.msgpack.encode(_Unfinished(os.fsencode(self.path), offset, staged, is_undo))
@@ -320,6 +328,7 @@ class FolderJournal:
             try:
                 group.note_staged(staged, durable=group.additions < SYNCED_ADDITIONS_MAX)
                 self._lock.seek(0)
+                # The file is unbuffered, so a full disk can show as a short write.
                 if self._lock.write(data) != len(data):
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
                 yield notes
@@ -342,6 +351,7 @@ class FolderJournal:
 
     @contextlib.contextmanager
     def _join_group(self, offset: int, *, is_undo: bool) -> Iterator[SyncGroup]:
+        """Yield an open group, which its timer cannot close during the block."""
         while True:
             if (group := self._group) is not None and group.is_undo == is_undo:
                 with group.in_use:
@@ -354,7 +364,7 @@ class FolderJournal:
                 self._group = SyncGroup(self.path, offset, partial(self._sync_group, offset))
 
     def _sync_group(self, offset: int) -> None:
-        """Runs on the group's thread, while further transactions are made."""
+        """Make a group durable. This runs on the group's thread, while further transactions are made."""
         additions = self._read_additions(offset)
         sync_paths([self.file.path, *self._list_touched(additions)])
         if logs := {name for record in additions for name in record.transaction.list_record_files()}:
@@ -367,6 +377,7 @@ class FolderJournal:
         additions: list[JournalRecord] = []
         for record in self.file.read(offset):
             if not record.transaction.only_adds:
+                # Its `sync_ahead` has covered all earlier additions.
                 additions.clear()
             elif record.phase is not Phase.REVERSED:
                 additions.append(record)
@@ -434,6 +445,7 @@ class FolderJournal:
             if not is_undo:
                 steps.unrecord()
             steps.unplace()
+            # Once originals are back under their names, a repeated `unplace` could mistake them for results.
             self._advance(offset, transaction, Phase.TAKING)
         steps.untake()
         self._advance(offset, transaction, Phase.REVERSED)
@@ -451,7 +463,10 @@ class FolderJournal:
 
 
 def _settle_folder(path: Path, lock: BinaryIO) -> None:
-    """Markers come first, since after a power cut the note may be an outdated one."""
+    """Complete or reverse what interrupted processes have left in a folder, whose lock is held.
+
+    Markers come first, since after a power cut the note may be an outdated one.
+    """
     abandoned: dict[Path, list[GroupMarker]] = {}
     for marker in filter(GroupMarker.is_abandoned, list_markers(path.parent.parent, path.stem)):
         abandoned.setdefault(marker.journal, []).append(marker)
@@ -484,6 +499,7 @@ def _open_if_kept(path: Path) -> FolderJournal | None:
 def _is_same_disk(one: Path, other: Path) -> bool:
     """Whether files can be renamed between two folders. Two mounts of one disk have the same device number."""
     try:
+        # Linux compares the mounts before it looks for the file, so the test needs no file.
         os.rename(one / uuid.uuid4().hex, other / uuid.uuid4().hex)
     except OSError as reason:
         if reason.errno == errno.EXDEV:

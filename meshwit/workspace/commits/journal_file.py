@@ -63,6 +63,7 @@ class JournalFile:
             while len(head := file.read(_HEAD.size)) == _HEAD.size:
                 phase, length, checksum = _HEAD.unpack(head)
                 end = offset + _HEAD.size + length
+                # A power cut can leave zeros, and those would pass as an empty record with a correct checksum.
                 if not length or end > size or phase > Phase.REVERSED:
                     return
                 if zlib.crc32(body := file.read(length)) != checksum:

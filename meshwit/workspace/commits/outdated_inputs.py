@@ -51,6 +51,7 @@ class JobChanges:
 
         with self._lock:
             journal = JournalFile(journal_path(self._folder, self._job) / "journal")
+            # A journal that has shrunk has expired and begun anew.
             for record in journal.read(self._offset if journal.size >= self._offset else 0):
                 self._paths.update(map(normalize, record.transaction.list_changed()))
                 self._offset = record.end
@@ -58,7 +59,10 @@ class JobChanges:
 
 
 def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
-    """Check an attempt in a view. One that cannot be repeated keeps what it has, beside what others have written."""
+    """Find the inputs of an attempt that have changed, and divide them into conflicts and edits.
+
+    Only attempts in views are checked. One that cannot be repeated keeps its files, beside what others have written.
+    """
     if (observed := attempt.observations) is None or not attempt.can_repeat:
         return OutdatedInputs([], [])
     kinds, changes = attempt.kinds or PathKinds(observed.folder), attempt.changes
@@ -83,7 +87,10 @@ def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
 
 
 def _may_have_locked(attempt: Attempt, kinds: PathKinds) -> bool:
-    """A lock file stays empty. One that gets content is an output."""
+    """Return whether an attempt may have relied on a lock.
+
+    A lock file stays empty. One that gets content is an output.
+    """
     assert attempt.observations is not None
     observed = attempt.observations
     paths = (observed.shorten(path) for path in observed.possible_locks if not observed.is_live(path))
@@ -93,6 +100,7 @@ def _may_have_locked(attempt: Attempt, kinds: PathKinds) -> bool:
 
 
 def _is_later_edit(attempt: Attempt, observed: TaskObservations, path: bytes) -> bool:
+    """Return whether a path has changed so late that a run without meshwit could have missed that too."""
     if attempt.accepts_edits_after_ns is None:
         return False
     path = observed.lengthen(path)

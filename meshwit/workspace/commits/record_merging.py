@@ -43,6 +43,7 @@ class RecordMerger:
             if (merged := _combine(first, second, journal.folder / os.fsdecode(path))) is None:
                 return
             journal.file.append(merged, Phase.DONE)
+            # The merged record must be durable first, or a power cut could leave no record that restores the original.
             sync_paths([journal.file.path])
             for record in reversed(records):
                 journal.file.set_phase(record.offset, Phase.REVERSED)
@@ -66,6 +67,7 @@ def _changes_only(record: JournalRecord, path: bytes) -> bool:
 
 
 def _combine(first: Transaction, second: Transaction, file: Path) -> Transaction | None:
+    """Return one transaction with the effect of two, or None if the second did not find what the first left."""
     if second.appended:
         return _extend(first, second.appended[0], file, second.at_ns)
     if not (first.placed and second.taken and (kept := status_of(second.taken[0].spare))):

@@ -22,6 +22,7 @@ def recovery_after_kill(folder: Path) -> Iterator[None]:
     if os.sep != "/" or not (shell := shutil.which("sh")):
         yield
         return
+    # A normal end sends a line. A kill only closes the pipe, so `read` fails, and only then is Python started.
     script = 'read _ || exec "$1" -P -m "$2" "$0"'
     watcher = subprocess.Popen(
         [shell, "-c", script, lock_path(folder), sys.executable, __spec__.name],

@@ -85,7 +85,7 @@ FIRST_COURSE: Final = RunCourse()
 
 
 class RepeatPolicy:
-    """The repeats of one job.
+    """Plans the repeats of one job, and adapts the start of its later runs.
 
     Args:
         may_send: whether missed paths may be sent to other devices without being asked for.
@@ -135,6 +135,7 @@ class RepeatPolicy:
         lacks_program = discard.reason is DiscardReason.PROGRAM and device not in self._proven
         if lacks_program or discard.reason is DiscardReason.PROCESSOR:
             self.left_out.setdefault(device, f"a run {discard.detail}")
+        # There is no safer place, so a repeat helps only with more files, on another device, or alone.
         if not self.has_home:
             is_curable = place is RunPlace.ANYWHERE or discard.reason in (DiscardReason.CONFLICT, *_OF_DEVICE)
             if not is_curable or (course.stays >= SAME_PLACE_MAX and discard.reason is not DiscardReason.CONFLICT):
@@ -194,7 +195,9 @@ class RepeatPolicy:
             self.left_out.setdefault(course.suspect, "a run failed there, and succeeded here")
 
     def _learn_start(self, course: RunCourse) -> None:
+        """Let new runs start with the place and the files that earlier ones turned out to need."""
         place = course.place
+        # Only updates keep conflicting. Validation accepts the other uses of a file once it knows them.
         if place is RunPlace.ALONE and not any(self.file_uses.get(path) is FileUse.UPDATE for path in course.contested):
             place = self.start.place
         if place is RunPlace.HOME and (course.suspect or course.is_recalled):  # a matter of that device or input
@@ -213,6 +216,7 @@ class RepeatPolicy:
 
 
 def _classify_use(path: bytes, earlier: Content | None, attempt: Attempt, approval: Approval) -> FileUse:
+    """Infer how runs use a contested file, by comparing a repeat with what its discarded attempt wrote."""
     change, read = attempt.changes.get(path), attempt.findings.read
     if observed := attempt.observations:
         inside = observed.lengthen(path) + b"/"

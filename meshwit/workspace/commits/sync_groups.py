@@ -42,6 +42,7 @@ class GroupMarker(NamedTuple):
         """Return whether its process has ended without syncing the group. Call it with the folder locked."""
         try:
             with self.path.open("r+b", 0) as file:
+                # Its owner may have finished and removed it between the `open` and the lock.
                 return SYSTEM.try_lock(file.fileno()) and self.path.exists()
         except (FileNotFoundError, PermissionError):  # Windows refuses to open a file that is being removed
             return False
@@ -70,7 +71,7 @@ def list_markers(undo_folder: Path, folder_key: str = "", *, with_own: bool = Fa
 
 
 class SyncGroup:
-    """A group of this process. Create it with the folder locked. Raises OSError.
+    """Transactions of this process that are synced together. Create it with the folder locked. Raises OSError.
 
     Args:
         offset: that of its first record; None for an undo.
@@ -92,6 +93,7 @@ class SyncGroup:
         _open_groups[name] = self
         self._timer = threading.Timer(SYNC_AFTER_S, self.close)
         self._timer.name, self._timer.daemon = "meshwit sync", True
+        # Nobody can have taken the new marker for abandoned, since that test needs the folder's lock.
         SYSTEM.try_lock(self._file.fileno())
         sync_paths([self._path.parent])
         with contextlib.suppress(RuntimeError):  # Python is exiting, and then closes all groups
@@ -111,6 +113,7 @@ class SyncGroup:
         with self._closing:
             if self._file.closed:
                 return
+            # This waits for a running transaction. Later ones start a new group, and need not wait for the sync.
             with self.in_use:
                 self.is_open = False
             with contextlib.suppress(OSError), self._file:
@@ -123,6 +126,7 @@ class SyncGroup:
 
     def leave_to_parent(self) -> None:
         """Drop the group in a forked child, which must not keep the marker locked."""
+        # The thread that may have held the old lock does not exist in the child.
         self.in_use, self.is_open = threading.Lock(), False
         self._file.close()
 

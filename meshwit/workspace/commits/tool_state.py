@@ -47,6 +47,7 @@ def find_contested(
     contested.update(attempt.observations.omitted if attempt.observations else ())
     if not contested:
         return contested
+    # If a path is left out, so are all paths to which it has an edge in this graph.
     links = _find_partners(changes)
     for path in {*state, *contested}:
         links[name_database(path)].add(path)
@@ -70,6 +71,7 @@ def _is_contested(
         return True
     if change.kind is now.entry.kind is EntryKind.FOLDER:
         return False
+    # Appends are merged, so it does not matter who else has extended the file.
     if change.kind is EntryKind.APPENDED and now.entry.kind is EntryKind.FILE and path in attempt.append_only:
         return False
     if seen.version != now.entry.version or now.is_being_written or (now.has_other_names and change.source == path):

@@ -60,8 +60,10 @@ class TransactionPlan:
         self._bundles = BundleReader()
 
     def add(self, actions: dict[bytes, FileAction]) -> None:
+        """Plan the steps for the actions of an `Approval`, which are sorted by path."""
         changes = self._attempt.changes
         spares = {}
+        # The first three passes free names, so that the last one can reuse them. Subfolders go before their parents.
         for path, action in reversed(actions.items()):
             is_replaced = action in (FileAction.PUT, FileAction.MOVE) and changes[path].kind is not EntryKind.FOLDER
             if self._current_entry(path).kind is EntryKind.FOLDER and (action is FileAction.DELETE or is_replaced):
@@ -85,6 +87,7 @@ class TransactionPlan:
             if action is FileAction.PUT and change.kind is EntryKind.FOLDER:
                 self._keep(path, is_replaced=False)
                 self._make_folder(path, change.mode)
+                # The folder stays writable until it has been filled, and gets its final mode at the end.
                 self._set_attributes(path, PathEntry(EntryKind.FOLDER, mode=change.mode | 0o700), change)
             elif action is FileAction.MOVE:
                 moved = self._current[change.source].entry
@@ -106,7 +109,10 @@ class TransactionPlan:
         return made
 
     def _with_inherited_mode(self, path: bytes, change: PathEntry) -> PathEntry:
-        """A view knows the default ACLs of the caller's folders. A copy has none, so its new files follow the umask."""
+        """Return a change with the mode that a new file would have got in the caller's folder.
+
+        A view knows the default ACLs of the caller's folders. A copy has none, so its new files follow the umask.
+        """
         now = self._current[path].entry
         has_kept_mode = now.kind is not EntryKind.ABSENT and (now.mode == change.mode or now.kind is EntryKind.FOLDER)
         is_new = not (change.source or change.kind is EntryKind.ABSENT or has_kept_mode)
@@ -133,6 +139,7 @@ class TransactionPlan:
         self.staged.append(StagedFile(target, self._spares[path], change, now, action is FileAction.APPEND))
 
     def stage(self, staged: StagedFile, store: BlobSource) -> None:
+        """Write one file under its spare name, and add the step that places or appends it. Raises OSError."""
         path, spare, change, now, is_append = staged
         file = self._folder / os.fsdecode(spare)
         checksum = None
@@ -154,6 +161,7 @@ class TransactionPlan:
         is_rewritten = change.source == path and now.kind is EntryKind.FILE
         if change.kind is not EntryKind.LINK and not change.same_as:
             if is_rewritten:
+                # The program wrote into the existing file, which would have kept its ownership.
                 copy_ownership(self._folder / os.fsdecode(path), file)
             with ignore_refusal():
                 self._set_time(file, change, now)
@@ -163,6 +171,7 @@ class TransactionPlan:
                 file.chmod(change.mode)
             if checksum is None:  # it was linked. A sync is due within a second anyway, and saves reading it
                 sync_paths([file])
+        # The disk may have rounded the time, and a reversal recognizes the file by what was really stored.
         status = file.lstat()
         self.transaction.placed.append(Placed(path, spare, status.st_size, status.st_mtime_ns, checksum, is_rewritten))
 

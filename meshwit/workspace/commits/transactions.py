@@ -37,7 +37,7 @@ from meshwit.workspace.paths import display_path, fold_name, status_of
 INHERITED_MODE: Final = -1
 """Leaves the mode as the system has set it."""
 _TIME_RESOLUTION_NS: Final = 2 * 10**9
-"""Of FAT, the coarsest disk."""
+"""The resolution of FAT, which has the coarsest times."""
 _OBSTACLES: Final = FileExistsError, FileNotFoundError, IsADirectoryError, NotADirectoryError, PermissionError
 
 
@@ -104,7 +104,7 @@ class Transaction(msgspec.Struct, omit_defaults=True):
         folder_times: of the removed folders.
         records: files that record the task as done, with their earlier sizes; -1 if they did not exist.
         renamed: files that go straight to a free name, so that a kill never hides them. `spare` is the old name.
-        tool_state: paths at which a step may fail to take effect, or to be reversed, without anyone being told.
+        tool_state: paths at which a step may fail to take effect, or to be reversed, without a warning.
     """
 
     at_ns: int
@@ -185,11 +185,11 @@ class TransactionSteps:
 
     @property
     def notes(self) -> dict[bytes, str]:
-        """For the user, about each path of data that was left as it is."""
+        """The messages for the user, one for each path of data that was left as it is."""
         return {path: note for path, note in self._notes.items() if path not in self._transaction.tool_state}
 
     def take(self) -> None:
-        """The first phase."""
+        """Perform the first phase, which gives a spare name to each file that is replaced, deleted or moved."""
         for step in self._transaction.taken:
             file, spare = self._file(step.path), self._file(step.spare)
             if step.is_replaced:  # readers find the old file until the new one is there
@@ -200,7 +200,7 @@ class TransactionSteps:
                 replace_file(file, spare)
 
     def place(self) -> None:
-        """The second phase. Raises FileExistsError if two names turn out to be one on this disk."""
+        """Perform the second phase. Raises FileExistsError if two names turn out to be one on this disk."""
         for path, _ in self._transaction.removed_folders:
             try:
                 self._file(path).rmdir()
@@ -266,6 +266,7 @@ class TransactionSteps:
                 with contextlib.suppress(*_OBSTACLES):
                     spare = spare.rename(next(free_names(spare.with_name(self._file(step.path).name), "restored")))
             self._notes[step.path] = f"{display_path(step.path)} was changed afterwards; its earlier version is {spare}"
+        # This comes last, since restoring a file changes the time of its folder.
         for path, modified_ns in self._transaction.folder_times:
             with contextlib.suppress(*_OBSTACLES):
                 if self._file(path).is_dir():
@@ -281,7 +282,10 @@ class TransactionSteps:
 
     @contextlib.contextmanager
     def _record_obstacles(self, path: bytes) -> Iterator[None]:
-        """What the user has put in the way stays. Other errors, as of a failing disk, leave the reversal unfinished."""
+        """Turn the errors that the user's own changes cause into notes.
+
+        What the user has put in the way stays. Other errors, as of a failing disk, leave the reversal unfinished.
+        """
         try:
             yield
         except _OBSTACLES as reason:
@@ -297,6 +301,7 @@ class TransactionSteps:
             self._note_changed(change.path)
 
     def _withdraw(self, step: Placed) -> None:
+        """Move a placed file back to its spare name, unless it was never placed or has been edited since."""
         if os.path.lexists(spare := self._file(step.spare)) or (status := self._find(step.path)) is None:
             return
         if step.path in self._kept and not os.path.lexists(self._file(self._kept[step.path])):
@@ -327,9 +332,11 @@ class TransactionSteps:
             file.parent.mkdir(parents=True, exist_ok=True)
             replace_file(spare, file)
         elif step.is_replaced and kept.st_ino and os.path.samestat(kept, status):
+            # `take` has linked the file, and nothing has replaced it yet.
             spare.unlink()
 
     def _truncate(self, addition: Appended) -> None:
+        """Remove appended bytes, but only if the file ends with them and nothing else."""
         file, staged = self._file(addition.path), self._file(addition.spare)
         status = status_of(file)
         if status is None or not stat.S_ISREG(status.st_mode) or (added := status.st_size - addition.size) == 0:
@@ -380,7 +387,10 @@ class TransactionSteps:
 
 
 def _stage_again(tail: BinaryIO, staged: Path, size: int) -> None:
-    """A power cut can leave a truncated tail in place but partly zeroed, and then only a copy identifies it."""
+    """Save the appended bytes before they are cut off.
+
+    A power cut can leave a truncated tail in place but partly zeroed, and then only a copy identifies it.
+    """
     if (status := status_of(staged)) is None or status.st_size != size:
         with contextlib.suppress(OSError):  # an undo must also work on a full disk
             with staged.open("wb") as copy:
@@ -408,5 +418,6 @@ def _rename(source: Path, target: Path) -> None:
 def free_names(file: Path, label: str) -> Iterator[Path]:
     """Unused names of the form `NAME.LABEL.EXT` beside a file."""
     labels = itertools.chain([label], (f"{label}-{count}" for count in itertools.count(2)))
+    # The parts are shortened, so that a long name leaves room for the label.
     names = (file.with_name(f"{file.stem[:50]}.{text}{file.suffix[:10]}") for text in labels)
     return (name for name in names if not os.path.lexists(name))

@@ -17,9 +17,9 @@ from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.paths import remove_tree
 
 KEPT_DAYS: Final = 7
-"""After a job's last change. Longer keeps deleted files on the disk; shorter may not cover a weekend and a holiday."""
+"""A journal expires this long after its last change. More wastes space; less may not cover a long weekend."""
 KEPT_BYTES_MAX: Final = 10 * 10**9
-"""For all jobs together. Without a limit, compressing a folder would never free space."""
+"""All jobs share this limit. Without one, compressing a folder would never free space."""
 PRUNE_EVERY_S: Final = 3600
 PRUNE_EVERY_BYTES: Final = KEPT_BYTES_MAX // 10
 
@@ -92,6 +92,7 @@ def list_entries() -> list[CacheEntry]:
             )
             files += [(file, size, journal) for file, size in kept if until > now]
     surplus, excess = [], sum(size for _, size, _ in files) - KEPT_BYTES_MAX
+    # Names sort by age. The newest file stays even if it exceeds the limit by itself.
     for file, size, journal in sorted(files, key=lambda kept: kept[0].name)[:-1]:
         if excess <= 0:
             break

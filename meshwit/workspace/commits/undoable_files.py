@@ -40,6 +40,7 @@ class UndoableFiles:
     def locked(self) -> Iterator[FolderJournal | None]:
         """Keep this user's other jobs from changing the folder. Blocks may be nested."""
         with self._threads:
+            # The lock file is not reentrant: a nested block would wait for its own process.
             if self._is_locked or (journal := self._open_journal()) is None:
                 yield self._journal
                 return

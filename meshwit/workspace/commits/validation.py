@@ -250,6 +250,8 @@ class _InvalidError(Exception):
 
 
 class _Validation:
+    """Chooses an action for each change of one attempt, and collects the conflicts."""
+
     def __init__(self, attempt: Attempt, current: Mapping[bytes, CurrentPath]) -> None:
         self._attempt, self._current = attempt, current
         self._read: Collection[bytes] | None = None if attempt.findings.read is None else set(attempt.findings.read)
@@ -277,6 +279,8 @@ class _Validation:
             }
         except _InvalidError as error:
             return error.discard
+        # Before content is destroyed, the inputs must be current too. Two runs that each delete a file because the
+        # other one's file exists would otherwise delete both.
         if self._attempt.can_repeat and any(self._removes_content(path, action) for path, action in actions.items()):
             inputs = (path for path in self._read or () if path in self._current and path not in self._attempt.changes)
             self._conflicts += [
@@ -342,13 +346,17 @@ class _Validation:
                 raise _InvalidError(DiscardReason.UNSENT, _describe_unsent(parent), [parent])
 
     def _check_link(self, path: bytes, change: PathEntry) -> None:
-        """A later command that names the link would send its target, and let that device replace it."""
+        """Refuse a link from an untrusted device, unless it leads to a file that this device had.
+
+        A later command that names the link would send its target, and let that device replace it.
+        """
         target = link_destination(path, change.content) if isinstance(change.content, bytes) else None
         entry = self._attempt.changes.get(target or b"") or self._attempt.seen.get(target or b"", ABSENT_ENTRY)
         if entry.kind is not EntryKind.FILE:
             raise _InvalidError(DiscardReason.OUTSIDE, f"made {display_path(path)}, a link to no file that it had")
 
     def _decide_deletion(self, path: bytes) -> FileAction | None:
+        # A move removes its own source. An unfinished run may not have written the file that replaces this one.
         if path in self._sources or not self._attempt.is_finished:
             return None
         if self._seen_entry(path).kind is EntryKind.FOLDER and self._current_entry(path).kind is EntryKind.ABSENT:
@@ -401,8 +409,10 @@ class _Validation:
         if self._is_shared_setting(path):
             return None if current.has_result else FileAction.PUT
         if self._is_unchanged(path):
+            # Independent runs that write to one name would lose all results but the last, so both versions are kept.
             is_rival = is_overwrite and current.is_from_job and not self._follows_other_runs
             if path in attempt.replaceable or path in attempt.tool_state or (attempt.is_finished and not is_rival):
+                # A commit replaces the inode. Other names and open descriptors would keep the old content.
                 if current.has_other_names and change.source == path:
                     raise _InvalidError(DiscardReason.SPECIAL, f"modified {display_path(path)}, which has hard links")
                 if current.is_being_written:
@@ -410,6 +420,7 @@ class _Validation:
                         DiscardReason.SPECIAL, f"modified {display_path(path)}, which a program has open"
                     )
                 return FileAction.PUT
+        # Equal content settles a conflict only for an empty file: two runs that each add 1 to a count agree too.
         elif current.has_result and not now.size:
             return None
         elif not is_overwrite and self._attempt.can_repeat:
@@ -439,6 +450,7 @@ class _Validation:
         return path in attempt.overwritten and (is_new or self._read is None or path in self._read_back)
 
     def _conflict(self, path: bytes, otherwise: FileAction | None) -> FileAction | None:
+        """Note a conflict, and return the action for an attempt that cannot be repeated."""
         if self._attempt.can_repeat:
             self._conflicts.append(path)
         return otherwise

@@ -25,7 +25,7 @@ from meshwit.workspace.paths import CACHE_FOLDER, display_path, have_same_start,
 
 CHANGES_MAX: Final = 200_000
 TEXT_BYTES_MAX: Final = 256_000_000
-"""Of an output in which the path of the copy is replaced."""
+"""The path of the copy is replaced in outputs up to this size."""
 _CLOCK_SLACK_NS: Final = 2 * 10**9
 
 

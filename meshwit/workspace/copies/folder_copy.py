@@ -50,7 +50,7 @@ IDLE_S: Final = 10.0
 EAGER_BYTES: Final = 32_000_000
 """On the caller's device, unnamed files up to this total are copied at once, as some programs cannot wait for one."""
 COPIED_BYTES_MAX: Final = 10**9
-"""Of unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
+"""The limit for unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
 DIGESTED_BYTES_MAX: Final = 16_000_000
 """A larger file is compared with its original, since another version hardly shares so long a start by chance."""
 _CHUNK_BYTES: Final = 1 << 20
@@ -160,7 +160,7 @@ class Workspace:
         return {path: laid.entry for path, laid in self._placed.items()}
 
     def outdated(self, entries: Entries) -> Entries:
-        """Those entries that differ from the copy, except where the running task has changed it."""
+        """Return the entries that differ from the copy, except where the running task has changed it."""
         absent = PathEntry(EntryKind.ABSENT)
         have = {path: laid.entry if (laid := self._placed.get(path)) else absent for path in entries}
         other = (path for path, entry in entries.items() if have[path].version != entry.version)
@@ -413,7 +413,7 @@ def _set_attributes(file: Path, entry: PathEntry) -> None:
 
 
 def _copy_bytes(original: BinaryIO, copy: BinaryIO, size: int, deadline: float) -> bytes | None:
-    """Returns the digest, if the size allows one; None if the copy is incomplete."""
+    """Copy a file. Returns the digest, if the size allows one; None if the copy is incomplete."""
     if size <= DIGESTED_BYTES_MAX:
         copy.write(data := original.read(size))
         return digest_of(data) if len(data) == size else None

@@ -24,7 +24,7 @@ from meshwit.system import file_leases
 from meshwit.workspace.entries import PathEntry
 
 OLD_ACCESS_NS: Final = 400_000_000 * 10**9
-"""In 1982, which every disk can store. `relatime` updates an access time that is older than the last change."""
+"""A time in 1982, which every disk can store. `relatime` updates an access time that precedes the last change."""
 UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
 """A later access time shows a use. Disks round the old one, so it is not compared exactly."""
 FILL_S_MAX: Final = 20.0
@@ -64,7 +64,7 @@ def reset_access_time(path: Path, status: os.stat_result) -> None:
 
 
 def make_guard(path: Path, target: Path) -> bool:
-    """Returns False where links cannot be made or dated. Raises FileExistsError."""
+    """Make a link whose access time shows its use, and return whether that worked. Raises FileExistsError."""
     if os.utime not in os.supports_follow_symlinks:
         return False
     try:

@@ -12,7 +12,7 @@ When the task ends, `layer_changes` turns the layer into entries. They go to `wo
 Invariants:
 
 - Only a commit changes the caller's files. So an attempt can be dropped at any time, and leaves nothing but the files
-  that the user has declared live.
+  that the user has declared live. A training is the exception: its view commits each file as soon as it is closed.
 - Each version of a file has its own inode and its own blocks. Neither the kernel's pages nor the block cache can
   therefore be stale; only the mapping from a name to a version can.
 - The kernel's names for data expire between tasks, so each task looks up all that it uses, and is observed. Names of
@@ -21,9 +21,11 @@ Invariants:
 
 Threads. One thread answers the kernel, one request at a time, with the view's lock held. The task's driver takes that
 lock to begin and to finish a task. It makes names expire without the lock, since the kernel then waits for requests.
+With live paths, a timer thread takes the lock to send logs. On another device than the caller's, a further thread
+checks connections to `localhost`.
 
 Failures. An `OSError` is one that the program would also have got at the caller, so the program receives it. Anything
 else is a `ViewFaultError`: the request fails with EIO, and the fault goes into the observations. The attempt then does
 not count, whatever its exit code, because a pipeline can hide such an error. A process that waits for a request cannot
-even be killed, so every request must be answered, and the peer puts a deadline on each query for files.
+even be killed, so every request must be answered, and the peer fails a query for files if the leader falls silent.
 """

@@ -1,4 +1,4 @@
-"""Whether a device offers file views, and whether a job wants them. Light, and usable on every system."""
+"""Describes whether a device offers file views, and whether a job wants them. It imports quickly on every system."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def is_wanted(variables: Mapping[str, str]) -> bool:
 
 
 def view_capabilities() -> dict[str, object]:
-    """Those of this device. The first call takes some hundredths of a second."""
+    """Return this device's capabilities for files. The first call takes some hundredths of a second."""
     portable: dict[str, object] = {LOCAL_PATHS: True, LIVE_PATHS: True, MAP_FILES: True, ATTACHED_PROGRAMS: True}
     if SYSTEM.name != "linux":
         return portable
@@ -101,7 +101,7 @@ def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:
 
 
 def require_view(arch: str) -> str:
-    """The requirement for the devices that use a view for such a caller."""
+    """Return the requirement that selects the devices with a view for a caller of this architecture."""
     return f"mine and {FILE_VIEW} and arch == {arch!r}"
 
 

@@ -46,7 +46,7 @@ def name_version(device: str, path: bytes, status: FileStatus) -> str:
 
 
 class BlockCache:
-    """One file per block, which ends with its checksum. Thread-safe.
+    """Stores each block in a file of its own, which ends with a checksum. Thread-safe.
 
     Blocks arrive too fast to wait for the next pruning, so this store keeps to its share of the budget as it writes.
     """
@@ -61,7 +61,7 @@ class BlockCache:
         return os.path.exists(self._locate(version, block))
 
     def read(self, version: str, block: int) -> bytes | None:
-        """None if the block is absent. A damaged one, as after a power cut, is removed."""
+        """Return a block, or None if it is absent. A damaged one, as after a power cut, is removed."""
         try:
             descriptor = os.open(file := self._locate(version, block), os.O_RDONLY)
         except OSError:
@@ -69,6 +69,7 @@ class BlockCache:
         with contextlib.suppress(OSError):
             try:
                 stored = os.read(descriptor, BLOCK_BYTES + 4)
+                # Eviction takes the modification time for the time of the last use.
                 os.utime(descriptor)
             finally:
                 os.close(descriptor)
@@ -97,6 +98,7 @@ class BlockCache:
             if not os.path.isdir(folder := os.path.dirname(file)):
                 os.makedirs(folder, exist_ok=True)
             try:
+                # Views read without a lock, so a block gets its name only when it is whole. The checksum saves a sync.
                 with open(part := f"{file}.{threading.get_native_id()}", "wb") as stored:
                     stored.writelines((content, zlib.crc32(content).to_bytes(4, "little")))
                 os.replace(part, file)
@@ -106,7 +108,10 @@ class BlockCache:
                 raise
 
     def _evict(self, needed: int) -> None:
-        """Scanning takes long, so it frees a fifth at once, and the next scan waits until that is used."""
+        """Make room for this many bytes.
+
+        Scanning takes long, so it frees a fifth at once, and the next scan waits until that is used.
+        """
         self.folder.mkdir(0o700, parents=True, exist_ok=True)
         used = sum_sizes(entries := list_entries(self.folder))
         limit = fit_to_disk(find_share(NAME, used), used, self.folder)
@@ -114,4 +119,5 @@ class BlockCache:
         self._room = min(limit - used - needed, int(limit * (1 - _KEPT_SHARE)))
 
     def _locate(self, version: str, block: int) -> str:
+        # The blocks of a large file are spread over the 256 folders, so that none of them grows huge.
         return f"{self.folder}/{(int(version[:2], 16) + block // 64) % 256:02x}/{version}-{block}"

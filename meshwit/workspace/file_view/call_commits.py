@@ -35,7 +35,9 @@ LOCK_S: Final = 10.0
 
 
 class CallCommits:
-    """Those of one stream. As in a local pool, the last call to overwrite a file wins. Thread-safe, and blocking.
+    """Commits the calls of one stream.
+
+    As in a local pool, the last call to overwrite a file wins. The methods are thread-safe, and block.
 
     Args:
         recorded: is given for a map whose folder was sent ahead.
@@ -58,7 +60,7 @@ class CallCommits:
         self._destination.note_work_in_place()  # calls on the caller's device use the files themselves
 
     def commit(self, query: CommitChanges, item: int, device: str, *, has_home: bool) -> None:
-        """Raises ViewFaultError and OSError.
+        """Validate a call and apply its changes. Raises ViewFaultError if it does not count, and OSError.
 
         Args:
             has_home: the caller's device runs calls too. They work in place, so they are not validated against this
@@ -71,6 +73,7 @@ class CallCommits:
         began_ns = time.time_ns() - int(query.seconds * 1e9)
         accepts_edits = query.seconds and not (query.possible_lock or any(map(kinds.is_data, query.locked)))
         with contextlib.ExitStack() as stack:
+            # This can take `LOCK_S`, so it comes before the lock that all commits of the stream need.
             obstacle = _take_locks(query, kinds, stack) if query.changes else ""
             stack.enter_context(self._lock)
             observed = observe_now(self._folder, query.changes) if query.is_live else query.observations
@@ -105,7 +108,11 @@ def _move_below(query: CommitChanges, root: bytes) -> CommitChanges:
 
 
 def _take_locks(query: CommitChanges, kinds: PathKinds, stack: contextlib.ExitStack) -> str:
-    """Returns why the changes cannot be kept apart from calls in place. Replacing a file would undo its locks."""
+    """Take the locks that a call held in its view, on the caller's own files.
+
+    Returns why the changes cannot be kept apart from calls in place, or an empty string. A lock belongs to an inode, so
+    it does not protect a file that the commit replaces.
+    """
     observed, changes = query.observations, query.changes
     needed = {path for path in changes if not kinds.is_tool_state(path)}
     if patched := [path for path in map(observed.shorten, query.patched) if path in needed]:

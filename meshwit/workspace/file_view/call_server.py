@@ -61,6 +61,8 @@ _MODULES: Final = b"/.meshwit-worker"
 
 
 class _CallServer:
+    """Owns the view of one worker process, and commits what each of its calls has done."""
+
     def __init__(self, python: ViewedPython, worker: int, link: LauncherLink, flag: mmap.mmap) -> None:
         self._python, self._worker, self._flag = python, worker, flag
         self._link, self._calls = PeerLink(python.access), 0
@@ -91,6 +93,7 @@ class _CallServer:
         self._raise_flag()
 
     def _raise_flag(self) -> None:
+        """Have the running call validated. The worker process reads this byte, so other calls save a round trip."""
         self._flag[0] = 1
 
     def handle_command(self, message: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -120,6 +123,7 @@ class _CallServer:
     def _finish(self, end: CallEnd) -> ViewFault | None:
         if self.view.live:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
+        # This precedes `finish`, which raises the flag again if the next call inherits open files.
         self._flag[0] = 0
         outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
         changes, observed = outcome.changes, outcome.observations
@@ -132,6 +136,7 @@ class _CallServer:
             return observed.fault
         if changes and end.is_abandoned:
             return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed")
+        # The view can only infer why a folder was listed, whereas the worker process knows.
         for path in map(os.fsencode, end.import_folders):
             if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
                 listing.use, listing.names = ListingUse.IMPORT, b""
@@ -171,7 +176,10 @@ def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:
 
 
 def _list_home_paths(python: ViewedPython, roots: PathRoots | None) -> DevicePaths:
-    """Libraries load faster from the disk itself. They need to be observed only to be sent ahead."""
+    """Return the paths that bypass a view on the caller's device.
+
+    Libraries load faster from the disk itself. They need to be observed only to be sent ahead.
+    """
     libraries = () if python.trace else find_libraries(python.caller.folder, roots)
     return _list_paths(python).including(path for path in libraries if os.path.isdir(path) and not os.path.islink(path))
 
@@ -207,7 +215,7 @@ def _serve_commands(server: _CallServer, channel: socket.socket) -> None:
 
 
 def main() -> None:
-    """See the module. This process must not have started a thread."""
+    """Fork the server, and become the launcher. This process must not have started a thread."""
     lifeline, file = sys.argv[1], Path(sys.argv[2])
     python, worker = msgspec.msgpack.decode(file.read_bytes(), type=ViewedPython), os.getpid()
     file.unlink()
@@ -215,6 +223,7 @@ def main() -> None:
     with tempfile.TemporaryFile(dir=file.parent) as shared:  # conda's Python has no `memfd_create`
         os.set_inheritable(flag := os.dup(shared.fileno()), True)
         os.ftruncate(flag, 1)
+    # The pool knows this process by its id and its pipes, so the parent is the one to become the worker process.
     if child := os.fork():
         os.waitpid(child, 0)
         for end in (launchers_end, workers_end):
@@ -224,6 +233,7 @@ def main() -> None:
     if os.fork() == 0:  # a task that waits for its children must not find this one
         try:
             launchers_end.close()
+            # The server outlives the worker process, and must not keep the pool's pipes open.
             for descriptor in (0, 1):
                 os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
             _serve(python, worker, lifeline, [for_launcher, for_worker, workers_end], flag)

@@ -40,10 +40,10 @@ class FileSource(Protocol):
         """From now on, show nothing that is older than this moment."""
 
     def forget_statuses(self) -> None:
-        """The same within a task."""
+        """Act as `begin_task`, but in the middle of a task."""
 
     def status(self, path: bytes, *, is_fresh: bool = False) -> FileStatus | None:
-        """None if nothing has this name. With `is_fresh`, it is that of this moment."""
+        """Return the status of a path, or None if it is absent. With `is_fresh`, no cache is used."""
 
     def refresh(self, paths: Iterable[bytes]) -> None:
         """Prepare for `status` of many paths."""
@@ -95,6 +95,7 @@ class CallerFiles:
         )
 
     def _find_rights(self, path: bytes, found: os.stat_result) -> int:
+        """Return what the caller may do with a file. A view cannot tell, since it shows all files as the caller's."""
         mode = found.st_mode
         possible = MAY_READ | MAY_WRITE | (MAY_ENTER if mode & 0o111 or stat.S_ISDIR(mode) else 0)
         if self._user == 0:
@@ -109,6 +110,7 @@ class CallerFiles:
 
     def names(self, path: bytes, *, is_fresh: bool = False) -> FolderNames:
         """See `FileSource`."""
+        # The time is read first, so that a change during the scan makes the listing look outdated, not current.
         changed_ns = read_current_status(path).st_ctime_ns
         is_recent = _time_to_settle(changed_ns) > 0
         with os.scandir(path) as found:
@@ -121,11 +123,13 @@ class CallerFiles:
         if (wait_s := _time_to_settle(status.changed_ns)) > 0:  # so that any later change gives another version
             time.sleep(wait_s)
         try:
+            # The name may stand for a link or a pipe by now, and opening a pipe would block.
             descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         except (FileNotFoundError, NotADirectoryError):
             raise describe_change(path) from None
         try:
             data = os.pread(descriptor, size, offset) if stat.S_ISREG(status.mode) else b""
+            # Only a check after the read also notices a write during it.
             now = os.fstat(descriptor)
         finally:
             os.close(descriptor)
@@ -151,6 +155,8 @@ def _summarize_attributes(names: list[str]) -> int:
 
 
 def _time_to_settle(changed_ns: int) -> float:
+    """Return the seconds during which a further change could leave a file with the same times."""
+    # A round time suggests a disk that stores no finer ones, such as FAT.
     tick_ns = TICK_NS if changed_ns % 10**7 else _COARSE_TICK_NS
     age_ns = time.time_ns() - changed_ns
     return (tick_ns - age_ns) / 10**9 if -tick_ns < age_ns < tick_ns else 0.0

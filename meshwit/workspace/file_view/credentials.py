@@ -145,7 +145,10 @@ def _name_store(path: bytes, variables: Mapping[str, str], user: int | None) -> 
 
 
 def _locate(name: str, variables: Mapping[str, str], user: int | None) -> list[bytes]:
-    """The place that takes precedence comes first. The others may hold credentials from before a variable was set."""
+    """Return the places where a store may be.
+
+    The place that takes precedence comes first. The others may hold credentials from before a variable was set.
+    """
     places = []
     for variable, moved in reversed(_MOVED_BY.items()):
         if (name + "/").startswith(moved + "/") and (value := variables.get(variable)):

@@ -42,7 +42,7 @@ from meshwit.workspace.observations import FileStatus, ViewFaultKind
 from meshwit.workspace.paths import display_path
 
 BLOCKS_MAX: Final = 32
-"""In one answer."""
+"""One answer holds about this many blocks at most."""
 ENTRIES_MAX: Final = 50_000
 """Statuses in one answer, which must stay below the size limit of a message."""
 ADDED_ENTRIES_MAX: Final = 10_000
@@ -52,7 +52,7 @@ _OF_SYSTEM: Final = ("/etc/shadow", "/etc/gshadow", "/etc/ssh", "/etc/ssl/privat
 
 
 class ExportedFiles:
-    """The files of one job's caller. Thread-safe, and blocking.
+    """Serves the files of one job's caller. The methods are thread-safe, and block.
 
     Args:
         folder: the job's, whose `.meshwitignore` applies. Raises ValueError or OSError if that is unreadable.
@@ -68,7 +68,7 @@ class ExportedFiles:
         self._private = tuple(root + b"/" for root in (*KERNEL_FOLDERS, *self._stores, *others))
 
     def answer(self, query: ExaminePaths | ListNames | ReadBlocks) -> ViewAnswer:
-        """Raises ViewFaultError."""
+        """Answer a query. Raises ViewFaultError if it needs a private file, or a version that is gone."""
         try:
             if isinstance(query, ExaminePaths):
                 return self._examine(query)
@@ -115,6 +115,7 @@ class ExportedFiles:
         return status if isinstance(status, FileStatus) and is_file and not self.is_private(path) else None
 
     def _examine(self, query: ExaminePaths) -> ViewAnswer:
+        # Privacy is decided by path, so no path may lead through a link. Most paths of a query share a few folders.
         is_real = lru_cache(None)(_is_real)
         statuses = {
             path: self._status(path) if is_real(os.path.dirname(path)) and not _has_dots(path) else None
@@ -197,7 +198,10 @@ def _resolve_links(stores: Iterable[bytes]) -> dict[bytes, bytes]:
 
 
 def _list_links(store: Path) -> list[Path]:
-    """Managers of settings link single files, such as `~/.ssh/id_ed25519`, to a folder of their own."""
+    """Return the symbolic links to files in a store.
+
+    Managers of settings link single files, such as `~/.ssh/id_ed25519`, to a folder of their own.
+    """
     try:
         return [child for child in store.iterdir() if child.is_symlink() and child.is_file()]
     except OSError:

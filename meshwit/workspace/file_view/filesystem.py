@@ -60,7 +60,7 @@ class _FolderHandle:
 
 
 class ViewFilesystem:
-    """A `FuseFilesystem`.
+    """Implements `FuseFilesystem`, so that a request has the result that it would have on the caller's disk.
 
     Args:
         reserved: folders of meshwit itself, which a task cannot share with it through a view.
@@ -102,6 +102,7 @@ class ViewFilesystem:
     def lookup(self, folder: int, name: bytes) -> NodeAttributes | None:
         """See `FuseFilesystem`."""
         parent, record = self._nodes[folder], self._layer.record
+        # The overlay on /dev/shm asks here for each name that it lacks; see `private_memory`.
         if parent.origin == MEMORY_PROBE:
             path = join_path(SHARED_MEMORY, name)
             raise (
@@ -112,6 +113,7 @@ class ViewFilesystem:
         if name not in parent.children and not parent.is_software:
             record.count_lookup(path)
         if (node := self._layer.find(parent, name)) is None:
+            # The kernel may remember that software is absent. For data it gets ENOENT, so that each test is observed.
             if is_callers and path in self._layer.software_paths and parent.is_software:
                 return None
             record.note_absence(path, self.thread)
@@ -125,6 +127,8 @@ class ViewFilesystem:
         return self._enter(parent, name, node)
 
     def _enter(self, folder: ViewNode, name: bytes, node: ViewNode) -> NodeAttributes:
+        """Hand a node to the kernel, and decide how long it may cache the name and the attributes."""
+        # The kernel counts these replies too, and returns the count with `forget`.
         node.lookups += 1
         self._nodes[node.number] = node
         if (node.is_software and name not in folder.children) or node.origin in self._layer.rules.mount_points:
@@ -136,6 +140,7 @@ class ViewFilesystem:
             self.cached_names[folder, name] = node
             if node.status and not node.content and name.endswith((b".py", b".pyc")):
                 return self.examine(node.number)  # Python always does, which would be a request per file
+        # Without cached attributes, a `stat` is a request of its own, which shows that the task depends on them.
         return self._describe(node, is_watched=not (node.is_software or node.is_folder))
 
     def forget(self, node: int, lookups: int) -> None:
@@ -169,6 +174,7 @@ class ViewFilesystem:
         return self._layer.make(folder, name, mode, target)
 
     def _depend_on_absence(self, folder: ViewNode, name: bytes) -> None:
+        """Note a request that would have failed if the name had been taken, such as `mkdir`."""
         path = join_path(self._layer.locate(folder), name)
         if folder.origin or self._layer.record.extend_absence(path):
             self._layer.record.depend(path, None, Dependence.STATUS)
@@ -177,6 +183,7 @@ class ViewFilesystem:
         """See `FuseFilesystem`."""
         found, parent = self._nodes[node], self._nodes[folder]
         self._check_change(parent, name)
+        # The view is a single mount, so the kernel cannot see the boundaries between the caller's disks.
         if found.disk != parent.disk:
             raise refuse(errno.EXDEV)
         if found.is_system or (found.origin and found.status is None):
@@ -203,6 +210,7 @@ class ViewFilesystem:
             raise refuse(errno.ENOTEMPTY)
         if folder.mode & stat.S_ISVTX and not (self._rights(node) | self._rights(folder)) & IS_OWN:
             raise refuse(errno.EPERM)
+        # A name that a task makes and removes again leaves no change, but may have served as a lock.
         if folder.origin and not node.origin and not self._layer.record.is_live:
             self._layer.record.transient.append(join_path(folder.origin, name))
         self._layer.delete(folder, name, node)
@@ -235,6 +243,7 @@ class ViewFilesystem:
         self._layer.detach(parent, name, node)
         self._layer.attach(new_parent, new_name, node)
         if not self._layer.record.is_live:
+            # The kernel moves its cached name without a lookup, and that name must expire with the others.
             self.cached_names[new_parent, new_name] = node
         self._on_complete(None)
 
@@ -244,6 +253,7 @@ class ViewFilesystem:
         return node
 
     def _check_change(self, folder: ViewNode, name: bytes) -> None:
+        """Raise unless the task may add or remove this name."""
         self._require(folder, MAY_WRITE | MAY_ENTER)
         if not folder.links:
             raise refuse(errno.ENOENT)
@@ -252,6 +262,7 @@ class ViewFilesystem:
             raise refuse(errno.EACCES)  # the change would replace something of the caller's that the task cannot see
         if folder.is_system or path.startswith(self._reserved):
             if is_bytecode(path):
+                # Python carries on without its bytecode, whereas a fault would discard the attempt.
                 raise refuse(errno.EROFS)
             raise ViewFaultError(ViewFaultKind.UNSUPPORTED, f"changed {display_path(path)}")
 
@@ -264,6 +275,7 @@ class ViewFilesystem:
             names, blocks, changed_ns = node.links + node.is_folder, -(-node.size // 4096) * 8, node.modified_ns
         else:  # all disks appear as one, so their inode numbers must not meet
             inode, blocks, changed_ns = status.inode, status.blocks, status.changed_ns
+            # Tools such as `find` infer the number of subfolders from this count. 1 means that it is unknown.
             names = 1 if node.is_folder and node.children else status.names + node.links - 1
         if status is not None:
             inode ^= self._disks.setdefault(status.disk, len(self._disks)) << 52
@@ -386,6 +398,7 @@ class ViewFilesystem:
         access = flags & os.O_ACCMODE
         self._layer.record.note_open(node.name, self.thread)
         is_second_try = self._reopening.pop(self.thread, None) == node.origin
+        # The kernel has used a cached name, which stands for another version by now.
         if node.is_retired and (access != os.O_RDONLY or not node.handles):
             raise self._ask_to_reopen(node)
         if flags & OPENED_TO_EXECUTE:
@@ -403,6 +416,7 @@ class ViewFilesystem:
             self._require(node, MAY_READ)
         if access != os.O_RDONLY or flags & os.O_TRUNC:
             self._check_write(node)
+            # The kernel handles locks without a request. Opening an empty file for writing is their only sign.
             if node.status and not node.status.size:
                 self._layer.record.observed.possible_locks.add(node.origin)
         try:
@@ -410,17 +424,19 @@ class ViewFilesystem:
         except ViewFaultError as error:
             if error.fault.kind is not ViewFaultKind.CHANGED or is_second_try:
                 raise
+            # The version has gone since the lookup. This `open` has returned nothing yet, so it can take the new one.
             self._layer.record.catch_up()
             self._layer.software_paths.pop(node.origin, None)
             raise self._ask_to_reopen(node) from None
         return self._add_handle(node, flags)
 
     def _ask_to_reopen(self, node: ViewNode) -> OSError:
-        """After this error the kernel looks up the name again, but only once."""
+        """Return the error after which the kernel looks up the name again. It does so only once for each `open`."""
         self._reopening[self.thread] = node.origin
         return refuse(errno.ESTALE)
 
     def _hold_content(self, node: ViewNode, flags: int) -> None:
+        """Fetch the beginning of a file that is being opened, or all of it for tool state; see `held_contents`."""
         access, source = flags & os.O_ACCMODE, self._layer.source
         is_unread = flags & os.O_TRUNC or (access == os.O_WRONLY and flags & os.O_APPEND)
         is_cached = access == os.O_RDONLY and len(node.read_blocks) == count_blocks(node.size)  # by the kernel
@@ -433,7 +449,7 @@ class ViewFilesystem:
             source.hold(node.origin, node.status, min(node.size, BLOCK_BYTES))
 
     def _check_write(self, node: ViewNode) -> None:
-        """Changes are applied by replacing a file, which takes more rights than writing to it."""
+        """Raise unless the task may write to a file. A commit replaces it, which also needs a writable folder."""
         self._require(node, MAY_WRITE)
         if node.status is not None and node.parent is not None and not node.content:
             if node.is_system or node.origin.startswith(self._reserved):
@@ -446,6 +462,7 @@ class ViewFilesystem:
     def _add_handle(self, node: ViewNode, flags: int) -> OpenedFile:
         access = flags & os.O_ACCMODE
         appends = access == os.O_WRONLY and bool(flags & os.O_APPEND)
+        # A reader would get the zeros that `_read_written` has left in the kernel's cache.
         if node.content and node.content.gap and not appends:
             raise node.content.gap
         if flags & os.O_TRUNC:
@@ -476,7 +493,10 @@ class ViewFilesystem:
         return self._layer.source.read(found.origin, found.status, offset, size)
 
     def _read_written(self, node: ViewNode, content: PrivateContent, offset: int, size: int) -> bytes:
-        """To buffer an append, the kernel reads the last page. That must work after appends by others too."""
+        """Read from a file that the task has changed.
+
+        To buffer an append, the kernel reads the last page. That must work after appends by others too.
+        """
         try:
             return content.read(self._layer.source, offset, size)
         except (ViewFaultError, OSError) as error:
@@ -540,6 +560,7 @@ class ViewFilesystem:
         if not offset:
             names = self._layer.list_names(opened.node, self.thread)
             opened.records = pack_names([(b".", stat.S_IFDIR), (b"..", stat.S_IFDIR), *names.items()])
+        # No record is shorter than 32 bytes.
         records = opened.records[offset : offset + size // 32]
         count = sum(end <= size for end in itertools.accumulate(map(len, records)))
         return b"".join(records[:count])

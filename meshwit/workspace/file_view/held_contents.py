@@ -17,7 +17,7 @@ from meshwit.workspace.file_view.queries import FolderNames
 from meshwit.workspace.observations import FileStatus
 
 HELD_BYTES_MAX: Final = 128 * 10**6
-"""Of one view. A file of tool state that does not fit causes a repeat if it changes in mid-read."""
+"""The limit for one view. A file of tool state that does not fit causes a repeat if it changes in mid-read."""
 _CHUNK_BYTES: Final = 4 << 20
 
 

@@ -28,7 +28,7 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Container[ViewNode] = ()) -> Entries:
-    """The changes, but for the files that are `unfinished` or live. Raises ViewFaultError and OSError."""
+    """Return a task's changes, except for files that are `unfinished` or live. Raises ViewFaultError and OSError."""
     record = layer.record
     changes = {path: ABSENT_ENTRY for path in layer.vacated if not record.observed.is_live(path)}
     by_names = classify_by_names()
@@ -42,6 +42,7 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
             continue
         if node.origin and node.content and name_counts[node] > 1:
             node.content.appended_from = None  # both names get the whole new version
+        # A node with several names is sent once. Its further names are hard links to the first.
         if (first := first_names.setdefault(node, path)) != path:
             is_written = first in changes and changes[first].content is not None
             original = record.observed.shorten(first if is_written else node.origin or first)
@@ -50,6 +51,7 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
         try:
             change = _describe(layer, packer, path, node)
         except ViewFaultError as error:
+            # An attempt can do without a change to tool state. The caller's device checks that classification.
             is_alone = node.origin in (b"", path) and name_counts[node] == 1
             if not (is_alone and record.classify(path) is PathKind.TOOL_STATE):
                 raise
@@ -67,6 +69,7 @@ def collect_changes(layer: WriteLayer, packer: ContentPacker, unfinished: Contai
 
 
 def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewNode) -> PathEntry | None:
+    """Return the change that gives the caller this node at a path, or None if none is needed."""
     if stat.S_ISSOCK(node.mode):  # of no use once its process has ended
         return None
     if stat.S_ISLNK(node.mode):
@@ -78,6 +81,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return entry
     if node.status and node.status.names > 1 and (node.content or node.has_new_attributes):
         _check_other_names(layer.record, node.origin, node.status)
+    # The content is still the caller's, so only a new name, mode or time needs to be sent.
     if (content := node.content) is None or (node.status and content.appended_from == node.size == node.status.size):
         is_same = node.status and (node.mode, node.modified_ns) == (node.status.mode, node.status.modified_ns)
         return None if is_same and node.origin == path else msgspec.structs.replace(entry, source=node.origin)
@@ -85,6 +89,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         return None
     content.is_pending = False
     is_in_place = node.origin in (path, b"") and path not in layer.vacated
+    # Sending only the new bytes lets the commit merge them with what other tasks have appended.
     if content.appended_from is not None and not node.has_new_attributes and is_in_place:
         start, content.appended_from = content.appended_from, node.size
         tail = pack_range(layer, packer, content, start, node.size)
@@ -93,6 +98,7 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {display_path(path)}, which belongs to someone else")
     if node.status and node.status.names > 1:
         raise ViewFaultError(ViewFaultKind.SPECIAL, f"modified {display_path(node.origin)}, which has hard links")
+    # The whole file is sent, so any bytes that it has inherited must still be current at the commit.
     layer.depend(node, Dependence.CONTENT)
     content.make_whole(layer.source)
     content.resize(node.size)
@@ -106,7 +112,10 @@ def _describe(layer: WriteLayer, packer: ContentPacker, path: bytes, node: ViewN
 
 
 def _check_other_names(record: TaskRecord, path: bytes, status: FileStatus) -> None:
-    """Each name of a file has its own node, so a change through one does not show through another."""
+    """Raise if the task has also used another hard link to a file that it has changed.
+
+    Each name of a file has its own node, so a change through one does not show through another.
+    """
     for other, seen in record.observed.paths.items():
         if other != path and seen.status and (seen.status.disk, seen.status.inode) == (status.disk, status.inode):
             raise ViewFaultError(
@@ -124,6 +133,7 @@ def describe_attributes(node: ViewNode, record: TaskRecord) -> PathEntry:
     """Return the entry of a file or folder with its mode and time, but without content."""
     kind, content = (EntryKind.FOLDER, b"") if node.is_folder else (EntryKind.FILE, None)
     is_kept = node.status is not None and node.status.modified_ns == node.modified_ns
+    # The clocks of devices differ, so a time from this device's clock is sent as an age.
     if not is_kept and record.is_recent(node.modified_ns):
         return PathEntry(kind, content, node.mode & 0o777, age_ns=max(0, time.time_ns() - node.modified_ns))
     return PathEntry(kind, content, node.mode & 0o777, modified_ns=node.modified_ns or 1)

@@ -1,4 +1,4 @@
-"""One view: a mount that serves one task at a time, and lasts, so that the kernel keeps the pages of its files."""
+"""Mounts a view, which serves one task at a time. It outlasts them, so that the kernel keeps the pages of files."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def find_libraries(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
 
 
 class MountedView:
-    """Raises OSError if it cannot be mounted, and ViewFaultError.
+    """Owns a mount and the thread that serves it. Creating one raises OSError or ViewFaultError if that fails.
 
     Args:
         launcher: it is closed with the view.
@@ -161,6 +161,7 @@ class MountedView:
         shape = self.shape
         bound = self._write_generated() | shape.paths.bound
         binds = sorted((self._resolve(target), source) for target, source in bound.items())
+        # A bind mount brings along all that is below it.
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
         withheld = frozenset(map(self._resolve, shape.paths.withheld))
         rules = LayerRules(
@@ -196,6 +197,7 @@ class MountedView:
         )
         self._server = threading.Thread(target=self._serve, args=(device,), name="meshwit-view", daemon=True)
         self._server.start()
+        # The launcher looks up its mount points in the view, so the server must be running by now.
         self.launcher.enter([(source, target) for target, source in binds])
 
     def _write_generated(self) -> dict[bytes, bytes]:
@@ -289,6 +291,7 @@ class MountedView:
         changed: list[tuple[ViewNode, bytes]] = []
         if isinstance(self._files, TracingFilesystem):
             with self._lock:
+                # A trace needs every lookup, also of names that the kernel has cached since the last task ended.
                 names, self._files.cached_names = self._files.cached_names, {}
                 self._files.begin_trace(
                     "" if self._connection.minor >= INSPECTABLE_MINOR else "ran on Linux before 5.10"
@@ -357,6 +360,7 @@ class MountedView:
                 self._depend_on_open_files()
             else:
                 self._importers.clear()
+        # The lock must be free here: the kernel waits for pending requests in each folder, and those need it.
         self._expire(names, replaced, record.observed.folder)
         self._expire_software(software)
         if IS_DEBUGGING:
@@ -375,7 +379,7 @@ class MountedView:
         )
 
     def _collect(self, packer: ContentPacker, still_written: list[ViewNode]) -> Entries:
-        """A file that is still being written may be inconsistent, so it is never sent."""
+        """Return the task's changes. A file that is still being written may be inconsistent, so it is never sent."""
         record = self._layer.record
         for node in still_written:
             path = self._layer.locate(node)
@@ -393,6 +397,7 @@ class MountedView:
         return changes
 
     def _await_releases(self) -> list[ViewNode]:
+        """Return the files that are still open for writing, once the kernel has had time to report closed ones."""
         until = time.monotonic() + RELEASE_S
         while True:
             with self._lock:
@@ -407,7 +412,10 @@ class MountedView:
         return self.live is not None and self.live.covers(self._layer.locate(node))
 
     def _depend_on_open_files(self) -> None:
-        """Reading a file that is open makes no request. Loaded programs and libraries stay as they are."""
+        """Make the next task depend on the files that earlier ones have left open.
+
+        Reading a file that is open makes no request. Loaded programs and libraries stay as they are.
+        """
         kinds = PathKinds(self._layer.record.observed.folder, self._roots or NO_ROOTS, exists=lambda _: False)
         for node, _ in self._files.list_open():
             is_loaded = is_shared_library(node.name) or (node.mode & 0o111 and b"/bin/" in node.origin)
@@ -424,6 +432,7 @@ class MountedView:
         """Make the next task look up every name, which shows what it uses."""
         can_expire = self._can_expire
         for (parent, name), node in names.items():
+            # Older kernels can only drop a name. For the working directory or one above it, that would break `getcwd`.
             if can_expire or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
                 self._connection.expire_name(parent.number, name, drop=node in replaced or not can_expire)
 
@@ -437,12 +446,14 @@ class MountedView:
     # --- within a request ------------------------------------------------------------------------------------------
 
     def _note_name(self, node: ViewNode, path: bytes) -> None:
+        """Record the path of a written file, so that it can be recovered if this process is killed."""
         if node.content is not None:
             # A file with missing bytes is never recovered. The caller has what is whole of a live one.
             missing = node.content.inherited or int(self._has_live_path(node))
             self._names.add(node.content.file, self._layer.record.observed.shorten(path), node.mode, missing)
 
     def _note_completion(self, closed: ViewNode | None) -> None:
+        """Commit the finished changes of a training, whose ranks wait for each other's files."""
         if self._is_live and self._publish is not None:
             unfinished = {node for node, is_written in self._files.list_open() if is_written and node is not closed}
             self._publish(lambda packer: collect_changes(self._layer, packer, unfinished))

@@ -21,7 +21,7 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 class ViewNode:
-    """One inode. Each version of a caller's file gets its own, so the pages that the kernel caches never go stale.
+    """An inode of a view. Each version of a file gets its own, so the kernel's cached pages never go stale.
 
     Attributes:
         origin, status: where and what it is on the caller's device; empty and None if the task made it.
@@ -129,13 +129,14 @@ class PrivateContent:
         """Remove the file. Handles that are open keep working."""
         with contextlib.suppress(ViewFaultError, OSError):
             if is_open:
+                # Once the name is gone, only a descriptor keeps the content.
                 self.create()
             else:
                 self.close()
             self.file.unlink()
 
     def read(self, source: FileSource, offset: int, size: int) -> bytes:
-        """Exactly `size` bytes."""
+        """Return exactly `size` bytes. Those that are neither inherited nor written are zeros."""
         head = b""
         if offset < self.inherited:
             head = self._read_inherited(source, offset, size)
@@ -143,7 +144,7 @@ class PrivateContent:
             return (head + os.pread(descriptor, size - len(head), offset + len(head))).ljust(size, b"\0")
 
     def write(self, source: FileSource, offset: int, data: memoryview, *, appends: bool) -> None:
-        """Store bytes."""
+        """Store bytes. Only an append can leave the inherited ones on the caller's device."""
         self.is_pending = True
         if not appends:
             self.make_whole(source)
@@ -169,11 +170,12 @@ class PrivateContent:
         """About how many of its bytes were never written."""
         with self._open() as descriptor:
             status = os.fstat(descriptor)
+            # The number of blocks alone would mislead on a disk that compresses files.
             is_sparse = status.st_size and os.lseek(descriptor, 0, SEEK_HOLE) < status.st_size
         return status.st_size - status.st_blocks * 512 if is_sparse else 0
 
     def note_applied(self) -> None:
-        """The caller's file has grown by what was appended, so any later version has the inherited bytes."""
+        """Note that the caller has the appended bytes. The inherited ones are then read from its latest version."""
         self._status = None
 
     def _read_inherited(self, source: FileSource, offset: int, size: int) -> bytes:
@@ -183,7 +185,10 @@ class PrivateContent:
 
     @contextlib.contextmanager
     def _open(self) -> Iterator[int]:
-        """An error of this device's disk is not one that the program would have had on the caller's."""
+        """Yield the descriptor, and turn errors into faults.
+
+        An error of this device's disk is not one that the program would have had on the caller's.
+        """
         try:
             if self._descriptor < 0:
                 self._descriptor = os.open(self.file, os.O_RDWR | os.O_CREAT, 0o600)

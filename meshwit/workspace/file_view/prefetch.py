@@ -30,7 +30,7 @@ SIBLINGS_AFTER: Final = 3
 SIBLINGS_MAX: Final = 200
 SIBLING_BYTES_MAX: Final = 2 * BLOCK_BYTES
 SUGGESTED_BLOCKS_MAX: Final = 8192
-"""Of one file. Of a larger one, each task may read another part."""
+"""The limit for one file. Tasks may each read another part of a larger file."""
 _PACKAGE: Final = re.compile(rb".*/(?:site|dist)-packages/[^/]+|.*/lib(?:64)?/python3[^/]*")
 """The top folder of an installed package, or of the standard library."""
 _METADATA: Final = b".dist-info"
@@ -39,7 +39,7 @@ _BYTECODE: Final = b"/" + CACHE_FOLDER.encode()
 
 
 class PrefetchAdvisor:
-    """Thread-safe, and blocking. Each file is suggested to a device once for each reason.
+    """Suggests files to the devices of one job, once for each reason. The methods are thread-safe, and block.
 
     Args:
         library_path: the caller's `LD_LIBRARY_PATH`.
@@ -79,6 +79,7 @@ class PrefetchAdvisor:
                 blocks = sorted({*earlier.blocks} & {*file.blocks})[:SUGGESTED_BLOCKS_MAX]
                 if earlier is not file and blocks and not self._files.is_private(file.path):
                     self._shared.append(FileBlocks(file.path, file.status, blocks))
+                    # With no blocks left to match, a third task does not add the file again.
                     self._read_once[file.path] = FileBlocks(file.path, file.status, [])
 
     def _note_loaded(self, path: bytes, blocks: list[int]) -> None:
@@ -113,6 +114,7 @@ class PrefetchAdvisor:
 
     def suggest_after(self, device: object, file: FileBlocks) -> list[FileBlocks]:
         """Return what a device that has asked for these blocks will need next."""
+        # Only the first block shows that a task has begun to use a file.
         if file.blocks[0] or not self._files.describe(file.path):
             return []
         is_program = file.status.mode & 0o111 or is_shared_library(file.path)

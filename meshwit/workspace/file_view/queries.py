@@ -13,7 +13,7 @@ from meshwit.workspace.path_kinds import PathRoots
 BLOCK_BYTES: Final = 128 * 1024
 """The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
 PRIVATE_LINK: Final = -1
-"""In place of an errno."""
+"""Stands in `ViewAnswer.statuses` in place of an errno, for a path whose status is withheld."""
 
 
 class ViewFaultError(Exception):

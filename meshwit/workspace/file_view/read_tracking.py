@@ -45,7 +45,9 @@ _WITHOUT_SCRIPT: Final = re.compile(rb"[^\0]*\0(-[A-HJ-OQ-Za-z]+\0)*(-[cm\0]|\Z)
 
 
 class TaskRecord:
-    """The system calls of a program do not always show what it depends on. Its name then decides.
+    """Records what one task depends on.
+
+    The requests of a program do not always show that. Its name then decides, by the table of known tools.
 
     Args:
         on_use: called when the task first needs validation.
@@ -126,6 +128,7 @@ class TaskRecord:
 
     def _observe(self, path: bytes, status: FileStatus | None) -> Observation:
         self._shown[path] = status
+        # The first state stays on record, since the task may already have acted on it.
         seen = self.observed.paths.setdefault(path, Observation(status))
         if not is_same_version(seen.status, status):
             self.observed.revised.add(path)
@@ -170,11 +173,15 @@ class TaskRecord:
             self.observed.possible_locks.add(self.observed.folder)
 
     def _may_await(self, path: bytes) -> bool:
-        """A task keeps looking up the folders above its files and its software, without waiting for them."""
+        """Return whether repeated lookups of a path can mean that the task is waiting for it to change.
+
+        A task keeps looking up the folders above its files and its software, without waiting for them.
+        """
         needed = self.observed.folder, *(self.roots.software if self.roots else ())
         return not (is_bytecode(path) or any((folder + b"/").startswith(path + b"/") for folder in needed))
 
     def _is_poll_due(self, path: bytes) -> bool:
+        """Return whether to ask the caller about a path again. The pause grows with the time spent waiting."""
         now = time.monotonic()
         first, due = self._polls.setdefault(path, (now, now + POLL_S_MIN))
         if now >= due:
@@ -195,6 +202,7 @@ class TaskRecord:
         self._on_use()
         names = self._source.names(path, is_fresh=self.is_live)
         if not self.is_live:
+            # A listing begins with the weakest use. Its names are sent to the caller only if a stronger one follows.
             if path not in self.observed.listings:
                 self.observed.listings[path] = ObservedListing(ListingUse.IMPORT, b"", names.changed_ns)
                 self._import_names[path] = names.names
@@ -207,13 +215,16 @@ class TaskRecord:
             listing.use, listing.names = use, self._import_names.pop(path, listing.names)
 
     def note_open(self, name: bytes, thread: int) -> None:
-        """Python's first listing of a folder was for an import only if the next file that it opens is a module."""
+        """Note that a thread opens a file.
+
+        Python's first listing of a folder was for an import only if the next file that it opens is a module.
+        """
         for path in self._possible_imports.pop(thread, ()):
             if not is_code(name):
                 self._use_listing(path, ListingUse.SEARCH)
 
     def conclude(self) -> None:
-        """Call it when the task has ended."""
+        """End the record. Listings that no import has followed count as searches."""
         for thread in list(self._possible_imports):
             self.note_open(b"", thread)
 
@@ -246,6 +257,7 @@ class TaskRecord:
     def note_creation(self, path: bytes, mode: int, thread: int) -> None:
         """Note that a thread makes something under a name that is free."""
         self.note_open(b"", thread)
+        # A program that has listed the folder may have chosen this name because it was free.
         listing = self.observed.listings.get(os.path.dirname(path))
         if listing is not None and listing.use is not ListingUse.IMPORT:
             self.depend(path, None, Dependence.STATUS)
@@ -258,7 +270,10 @@ class TaskRecord:
                 self.observed.shared_folders.append(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
-        """A program can ask an open file for its size. A shell and `tee` do not."""
+        """Note an append to an empty file.
+
+        A program may ask the open file for its size, and begin with a header. A shell and `tee` do not.
+        """
         rows = known_tools.SHELLS, known_tools.BLIND_APPENDERS
         if not any(row.matches(name) for name in _name_program(thread) for row in rows):
             self.depend(path, status, Dependence.EMPTINESS)
@@ -266,11 +281,12 @@ class TaskRecord:
     def fail(self, fault: ViewFault) -> None:
         """Note why the attempt does not count."""
         self._on_use()
+        # Later faults are often consequences of the first.
         self.observed.fault = self.observed.fault or fault
 
 
 def _name_program(thread: int) -> list[bytes]:
-    """The name by which it was started, and that of its binary. They differ for scripts and for BusyBox."""
+    """Return the names of a thread's command and of its binary. They differ for scripts and for BusyBox."""
     names = []
     with contextlib.suppress(OSError), open(f"/proc/{thread}/comm", "rb", buffering=0) as file:
         names.append(file.read().strip())

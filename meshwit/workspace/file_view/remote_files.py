@@ -76,7 +76,7 @@ class PeerLink:
         self._ends: tuple[socket.socket, BinaryIO] | None = None
 
     def close(self) -> None:
-        """A later query connects again."""
+        """Close the connection. A later query opens a new one."""
         for end in self._ends or ():
             end.close()
         self._ends = None
@@ -91,7 +91,10 @@ class PeerLink:
                 raise self._describe_loss() from None
 
     def ask(self, query: ViewQuery) -> ViewAnswer:
-        """Also raises the OSError that the caller would have got. The peer answers in time, if only with a fault."""
+        """Send a query, and wait for its answer. Also raises the OSError that the caller would have got.
+
+        There is no timeout here, because the peer answers with a fault if the caller's device is lost.
+        """
         with self._lock:
             self.send(query)
             try:
@@ -126,7 +129,7 @@ class PeerLink:
 
 
 class RemoteFiles:
-    """A `FileSource` for one caller's device.
+    """Implements `FileSource` for a caller on another device.
 
     Attributes:
         link: that of the current step.
@@ -160,6 +163,7 @@ class RemoteFiles:
 
     def begin_task(self) -> None:
         """See `FileSource`. The first lookup asks about the expected paths too."""
+        # A path that two tasks have used is probably shared, whereas the others were one task's own input.
         if self._used:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
             self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
@@ -174,6 +178,7 @@ class RemoteFiles:
 
     def _clear(self) -> None:
         self._statuses, self._complete, self._misses = {}, set(), Counter()
+        # The listings that were in use are kept, but the time 0 makes `names` check them first.
         self._names = {path: (names, 0.0) for path, (names, at) in self._names.items() if at}
 
     def refresh(self, paths: Iterable[bytes]) -> None:
@@ -190,6 +195,7 @@ class RemoteFiles:
         else:
             folder = os.path.dirname(path)
             self._used.add(path)
+            # In a folder that was fetched whole, an unknown name is absent.
             if path not in self._statuses and folder not in self._complete:
                 self._examine(path, folder)
             found = self._statuses.get(path)
@@ -258,6 +264,7 @@ class RemoteFiles:
         If the previous file of the same folder and extension was read whole, this one is expected to be too.
         """
         start, reached, requested = self._streams.pop(version, (first, first, stop))
+        # After a seek, the reader must prove again that it is sequential.
         if not reached - 1 <= first <= reached + 1:
             start, requested = first, stop
         lead = min(stop - start - 1, AHEAD_BLOCKS_MAX)

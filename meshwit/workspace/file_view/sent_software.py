@@ -58,6 +58,7 @@ class SoftwareSurvey:
         The first call adds what the job names, including the files of these `programs`.
         """
         named = [] if self._handled else [*self._list_named(), *self._list_programs(variables, programs)]
+        # Runs are still extending the trace, so its last entry may be incomplete.
         data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0] if trace else b""
         self._offset += len(data)
         used = [(entry[1:], entry[:1] == READ) for entry in data.split(b"\0") if entry]
@@ -114,6 +115,7 @@ class SoftwareSurvey:
         return True
 
     def _list_children(self, folder: bytes, packer: ContentPacker) -> Entries:
+        """Return the entries of a folder without their contents, so that a stand-in can tell unsent from absent."""
         if len(names := os.listdir(folder)) > ENTRIES_MAX:
             raise OSError("it has too many entries")
         children = {}

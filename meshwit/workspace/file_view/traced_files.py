@@ -18,7 +18,9 @@ _ENTRIES_MAX: Final = 200_000
 
 
 class TracedFiles(CallerFiles):
-    """For a new view, since the kernel does not ask for what it has cached.
+    """Reads the caller's files, and lists each path in a trace.
+
+    It needs a new view, since the kernel does not ask for what it has cached.
 
     Attributes:
         trace: the file, which several processes may extend.

@@ -34,7 +34,7 @@ from meshwit.workspace.path_kinds import PathKind
 from meshwit.workspace.paths import display_path
 
 LOOKUPS_MAX: Final = 32
-"""Of one path. After more, the run counts as having tested for it."""
+"""After this many lookups of one path, the run counts as having tested for it."""
 TRACE_BYTES_MAX: Final = 30 * 10**6
 """A trace must fit into the reply."""
 NOT_TRACED: Final = "was not traced"
@@ -43,7 +43,7 @@ _PATH_BYTES: Final = 150
 
 
 class TracingFilesystem(ViewFilesystem):
-    """Call `begin_trace` before the first request, and before each task."""
+    """Notes which program uses each path, and how. Call `begin_trace` before the first request and each task."""
 
     def begin_trace(self, obstacle: str = "") -> None:
         """Forget the earlier task. With an `obstacle`, no process is inspected."""
@@ -78,6 +78,7 @@ class TracingFilesystem(ViewFilesystem):
             self._give_up("used too many files and programs")
 
     def _identify_program(self) -> int:
+        """Return the position in the trace of the program that makes the current request."""
         if self._trace.obstacle:
             return 0
         try:
@@ -139,6 +140,7 @@ class TracingFilesystem(ViewFilesystem):
         self._looked_up.pop(self.thread, None)
         try:
             if (found := super().lookup(folder, name)) is None:
+                # The kernel would cache a reply of None, and hide the next test for this name.
                 raise refuse(errno.ENOENT)
         except OSError as reason:
             self._note_lookup(parent, name, None if reason.errno == errno.ENOENT else FileStatus(0))
@@ -244,6 +246,7 @@ class TracingFilesystem(ViewFilesystem):
             traced.write = FirstWrite.TRUNCATED
             if traced.examiners.get(traced.writer) is False and not traced.is_read:
                 del traced.examiners[traced.writer]  # a runtime checks the type of an open file before it truncates it
+        # Nothing of the earlier version is left, so later reads of this node do not make it an input.
         self._subjects[node] = TracedPath()
 
     # --- files and folders -----------------------------------------------------------------------------------------
@@ -284,7 +287,11 @@ class TracingFilesystem(ViewFilesystem):
                 self._give_up(_UNINSPECTED)
 
     def _note_variables(self) -> None:
-        """A new program has them when it opens its first file."""
+        """Note the variables that change what a shell does.
+
+        While a binary is being opened, `/proc` still shows the previous program. So this waits for the first file that
+        the new one opens.
+        """
         try:
             variables = waiting_threads.read_variables(self.thread)
         except OSError:

@@ -9,10 +9,10 @@ from meshwit.system.known_tools import DEVICE_VARIABLES
 
 
 def select_shared(variables: Mapping[str, str]) -> dict[str, str]:
-    """Those of the caller's variables that its owner's other devices get."""
+    """Return the caller's variables that its owner's other devices get."""
     return {name: value for name, value in variables.items() if not DEVICE_VARIABLES.matches(os.fsencode(name))}
 
 
 def select_own(variables: Mapping[str, str]) -> dict[str, str]:
-    """Those of a device's own variables that its tasks keep."""
+    """Return the variables of a device that its tasks keep."""
     return {name: value for name, value in variables.items() if DEVICE_VARIABLES.matches(os.fsencode(name))}

@@ -51,7 +51,7 @@ class LayerRules(NamedTuple):
 
 
 class WriteLayer:
-    """Methods raise as those of `FileSource`.
+    """Holds a task's changes as a tree of nodes over the caller's files. Methods raise as those of `FileSource`.
 
     Args:
         on_name: called when a written file gets a name.
@@ -61,7 +61,7 @@ class WriteLayer:
         vacated: the caller's paths whose files or folders were removed or moved.
         held: written files that were still open when the layer was reset, by their paths.
         software_paths: what the kernel may have cached of the software.
-        changed_software: the folders and names in which it differs from that, until the kernel is told.
+        changed_software: the folders and names in which it differs from that, until the kernel is notified.
         on_listing: called with the caller's entries of a folder, whenever they are used.
     """
 
@@ -98,6 +98,7 @@ class WriteLayer:
         if name in folder.children or not folder.origin:
             return folder.children.get(name)
         path = join_path(folder.origin, name)
+        # Once a held file is closed and sent, the caller's version takes over, which has the appends of others too.
         if (held := self.held.get(path)) and held.content and not (held.writers or held.content.is_pending):
             self._retire(self.held.pop(path))
         node = self.held.get(path) or self._find_callers(folder, path)
@@ -106,6 +107,7 @@ class WriteLayer:
         return node
 
     def _find_callers(self, folder: ViewNode, path: bytes) -> ViewNode | None:
+        """Return the node for the caller's version of a path, which is the same node while that version lasts."""
         is_system = path in SYSTEM_FOLDERS or (folder.is_system and path != self.rules.exempt)
         is_library = not is_system and (path in self.rules.libraries or (folder.is_software and not folder.is_system))
         if path in self.rules.mount_points:
@@ -122,6 +124,7 @@ class WriteLayer:
         if status is None:
             return None
         node = self._unchanged.get(path)
+        # A folder keeps its node when it changes, since processes and mounts may be in it.
         if node is not None and node.is_folder and stat.S_ISDIR(status.mode):
             node.status, node.disk, node.default_mode = status, status.disk, status.default_mode
             if node not in self.changed_folders:
@@ -138,6 +141,7 @@ class WriteLayer:
         return node
 
     def _find_parent_of_mount(self, path: bytes) -> FileStatus:
+        """Return the status of a folder above a mount point, or a substitute if the caller has no usable one."""
         try:
             if (status := self.source.status(path)) and stat.S_ISDIR(status.mode) and status.rights & MAY_ENTER:
                 return status
@@ -262,6 +266,7 @@ class WriteLayer:
             waiting += [child for child in contents[node].values() if child.is_folder]
             for child in contents[node].values():
                 _check_ordinary(child)
+        # All listings and checks have succeeded, so the layer can be changed now.
         for node, children in contents.items():
             self.changed_software.update((node, name) for name in children if node.is_software)
             node.children = dict(children)
@@ -310,6 +315,7 @@ class WriteLayer:
             node.content.discard(is_open=node.handles > 0)
 
     def _set_child(self, folder: ViewNode, name: bytes, node: ViewNode | None) -> None:
+        # None hides an entry of the caller's. A folder that the task has made has none to hide.
         if node is None and not folder.origin:
             folder.children.pop(name, None)
         else:
@@ -318,6 +324,7 @@ class WriteLayer:
         folder.modified_ns = time.time_ns()
 
     def _vacate(self, node: ViewNode) -> None:
+        """Note that a node of the caller leaves its original path."""
         if stat.S_ISSOCK(node.mode) and self.held.pop(node.origin, None) is node:
             return
         _check_ordinary(node)
@@ -398,6 +405,7 @@ class WriteLayer:
                 now = self.source.status(path)
             except OSError:
                 now = FileStatus(0)
+            # The version of a folder leaves out its time, which is what shows that its listing has changed.
             if (now and (now.version, now.modified_ns)) != (status and (status.version, status.modified_ns)):
                 del self.software_paths[path]
                 changed.append((folder, os.path.basename(path)))

@@ -110,6 +110,7 @@ class BlockFetcher:
                 if all(blocks):
                     yield run, b"".join(filter(None, blocks))
 
+        # The leader refers others to this device as soon as it has asked, so the blocks may still be on their way.
         await self._await_transfers(query.caller, query.runs)
         return ViewAnswer(contents=await asyncio.to_thread(lambda: list(read())))
 
@@ -120,6 +121,7 @@ class BlockFetcher:
             version = name_version(caller, run.path, run.status)
             transfers.update(filter(None, (self._transfers.get((version, block)) for block in run.blocks)))
         if transfers:
+            # Unlike `gather`, this does not cancel the transfers with their waiter. Other views may need them too.
             await asyncio.wait(transfers)
         answers = (transfer.result() for transfer in transfers)
         return next((answer for answer in answers if answer.fault or answer.error), None)

@@ -38,7 +38,7 @@ _UNREACHABLE: Final = "the caller's device does not answer"
 
 
 class EnvironmentService:
-    """Both ends, for one peer. Implements `EnvironmentSource`."""
+    """Requests packages as a worker, and supplies them as a caller's peer. Implements `EnvironmentSource`."""
 
     def __init__(
         self, device: JobDevice, say: MessageSender[PackageRequest | PackageResponse], is_own: Callable[[PeerId], bool]

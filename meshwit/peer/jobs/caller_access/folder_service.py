@@ -49,7 +49,7 @@ async def is_only_at(job: RunningJob, step: int, peer: PeerId, item: int) -> boo
 
 
 class FolderService:
-    """Both ends, for one peer."""
+    """Forwards the queries of this device's worker processes, and answers those for the jobs that it leads."""
 
     def __init__(
         self,
@@ -181,6 +181,7 @@ class FolderService:
     async def _read(self, step: int, query: Read) -> FolderAnswer:
         hosted = self._worker.host.hosted(step)
         job = hosted.opened.job if hosted else ""
+        # If another process is fetching one of these files, waiting for the cache saves a second transfer.
         while other := next(filter(None, (self._reading.get((job, path)) for path in query.entries)), None):
             await other.wait()
         known = {

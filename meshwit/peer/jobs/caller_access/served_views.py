@@ -92,7 +92,7 @@ def _describe_service(port: int) -> ViewFaultError:
 
 
 class _ServedJob:
-    """Blocking. Raises OSError and ValueError."""
+    """Holds what is needed to answer the views of one job. Methods block, and raise OSError and ValueError."""
 
     def __init__(
         self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path], python: str
@@ -113,6 +113,7 @@ class _ServedJob:
         caller = describe_caller(self._me, self.folder, self._variables, self._python)
         if self.stand_in is None:
             return msgspec.structs.replace(caller, fetches_transient=True)
+        # Tasks keep the submitter's account and paths. Blocks are cached by device, and now come from this one.
         sent = msgspec.msgpack.decode(self.stand_in.profile, type=CallerProfile)
         return msgspec.structs.replace(sent, device=self._me, variables=caller.variables)
 
@@ -166,7 +167,7 @@ class ServedViews:
         self._opening: WeakKeyDictionary[RunningJob, asyncio.Lock] = WeakKeyDictionary()
 
     async def answer(self, peer: PeerId, request: ViewRequest, query: ViewQuery) -> ViewAnswer:
-        """Raises OSError and ValueError."""
+        """Answer the query of a view on a peer, if that may have the files. Raises OSError and ValueError."""
         job = self._leader.job_of_step(request.step) if peer == self._me or self._mesh.is_own(peer) else None
         if job is None or (served := await self._open(job)) is None:
             return describe_failure("was refused the caller's files")
@@ -198,13 +199,17 @@ class ServedViews:
         return self._worker.reservations.has_unreserved(idle, now)
 
     async def _check_port(self, step: int, query: CheckPort) -> ViewAnswer:
-        """A job that keeps away from this device may mean a service of its workers."""
+        """Raise ViewFaultError if a connection to a port of `localhost` is meant for a service of this device.
+
+        A job that keeps away from this device may mean a service of its workers.
+        """
         is_meant = not query.listener or self._worker.host.find(self._me, step) is not None
         if is_meant and await asyncio.to_thread(find_listener, query.port) not in (0, query.listener):
             raise _describe_service(query.port)
         return ViewAnswer()
 
     async def _open(self, job: RunningJob) -> _ServedJob | None:
+        """Return the state for serving a job, or None if this device does not offer its files."""
         if job in self._jobs:
             return self._jobs[job]
         async with self._opening.setdefault(job, asyncio.Lock()):  # all workers send their first query at once
@@ -259,11 +264,13 @@ class ServedViews:
             has_home = served.stand_in is None and self._worker.host.find(self._me, request.step) is not None
         if query.changes:
             if stream is not None:
+                # The calls of this stream write files, and two copies of one would both try to commit.
                 stream.forbid_duplicates()
             if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
                 raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
             if item is None or not await is_only_at(job, request.step, peer, item):
                 raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+            # A failed call that the caller's device will repeat must leave no files.
             if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")
         served.commits = served.commits or CallCommits(

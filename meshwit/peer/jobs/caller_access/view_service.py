@@ -95,7 +95,7 @@ class ViewService:
         self._cleanup.close()
 
     def access_for(self, step: int, leader: PeerId, tenant: str = "") -> ViewAccess:
-        """For the processes of a hosted step. Raises OSError."""
+        """Return the port and the secret with which the processes of a hosted step connect. Raises OSError."""
         if self._listener is None:
             self._listener = socket.create_server(("127.0.0.1", 0))
             self._spawn(self._listen())
@@ -103,6 +103,7 @@ class ViewService:
             known.numbers = [number for number in known.numbers if self._worker.host.hosted(number)]
             if not known.numbers and (not known.tenant or age >= TENANTS_MAX):
                 del self._steps[secret]
+        # The processes of a Python caller keep their connection from step to step, and so need the same secret.
         found = (
             key for key, known in self._steps.items() if tenant and (known.leader, known.tenant) == (leader, tenant)
         )
@@ -175,6 +176,7 @@ class ViewService:
     async def _request(self, step: _Step, query: ViewQuery) -> ViewAnswer:
         numbers, item = step.numbers, None
         if isinstance(query, CommitChanges):
+            # The leader accepts changes only for an item that this device holds. The pool knows which one is running.
             item, number = self._worker.pools.item_of(query.process), self._worker.pools.step_of(query.process)
             numbers = [known for known in numbers if known == number or not step.tenant]
         hosted = next(filter(None, map(self._worker.host.hosted, reversed(numbers))), None)
@@ -191,6 +193,7 @@ class ViewService:
             self._dials[peer] = self._spawn(asyncio.wait([self._spawn(self._mesh.reach(peer))], timeout=DIAL_S))
             self._loop.call_later(REDIAL_S, self._dials.pop, peer)
         if peer in self._dials:
+            # Several transfers wait for one dial, and the timeout of one must not cancel it.
             await asyncio.shield(self._dials[peer])
         if peer not in self._linked():
             return ViewAnswer()
@@ -205,6 +208,7 @@ class ViewService:
         try:
             self._say(peer, ViewRequest(step, key[1], item), [msgspec.msgpack.encode(query)])
             while not (await asyncio.wait([waiting], timeout=SILENCE_S / 4))[0]:
+                # Any answer counts as a sign of life, since on a slow link this query may be queued behind many blocks.
                 silent_s = self._loop.time() - max(asked_at, self._heard_at.get(peer, 0.0))
                 # A commit takes as long as its files, and may still be applied.
                 if silent_s > SILENCE_S and not isinstance(query, CommitChanges):

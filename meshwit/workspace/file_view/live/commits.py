@@ -22,13 +22,14 @@ from meshwit.workspace.observations import TaskObservations, ViewFaultKind
 
 
 class LiveCommits:
-    """Applies those of one job, whose `folder` is free of symbolic links. Thread-safe, and blocking."""
+    """Applies the live files of one job, whose `folder` is free of symbolic links. Thread-safe, and blocking."""
 
     def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
         self._folder = folder
         path = Path(os.fsdecode(folder))
         self._lock = lock_path(path, "live")
         self._destination = Destination(path, store, job, title)
+        # The task will not send this version again, so it must survive a power cut once it is confirmed.
         self._destination.syncs_at_once = True
         self._merger = RecordMerger(journal_path(path, job))
 

@@ -148,6 +148,7 @@ class LivePublisher:
         if (path := self._track(node)) is None:
             return
         file = self._files[path]
+        # What the caller has may no longer be the beginning of this file, so it must be sent whole.
         if offset < file.sent:
             file.target, file.sent = b"", 0
         if offset < 0 or path not in self._pending:
