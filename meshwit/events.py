@@ -210,6 +210,10 @@ class JobWaiting(Event, frozen=True, tag="queued"):
     starts_at: float | None = None
 
 
+PROTECTED = "protected:"
+"""Begins the text of a `ProtectionChanged` if the job can end without its submitter's device."""
+
+
 class ProtectionChanged(Event, frozen=True, tag="protection"):
     """A long job can now end without its submitter's device, or cannot. `text` says which, and why."""
 

@@ -11,7 +11,9 @@ from collections.abc import Callable
 from types import FrameType, TracebackType
 from typing import Any, Protocol
 
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.outcome import Outcome
+from meshwit.system import SYSTEM
 
 LOOK_EVERY_S = 0.1
 """Longest delay before a signal is noticed."""
@@ -60,6 +62,7 @@ def follow(
     interrupts: Interrupts,
     say: Callable[[str], None],
     give_up: Callable[[], bool] = lambda: False,
+    is_protected: Callable[[], bool] = lambda: False,
 ) -> Outcome:
     """Wait for the outcome of a job; signals cancel and then kill it.
 
@@ -68,8 +71,10 @@ def follow(
         interrupts: entered before the job was started, so that no signal is lost.
         say: shows the user the effect of a signal.
         give_up: called at each look; true cancels the job, as the first signal does.
+        is_protected: whether the job can end without this device.
 
     Raises:
+        CommandError: the system is shutting down, and the job is left to other devices.
         KeyboardInterrupt: at the third signal.
         PeerError: the peer that reports the job is lost, or the outcome is.
     """
@@ -79,6 +84,9 @@ def follow(
             interrupts.count += 1
         if interrupts.count == seen:
             continue
+        # A shutdown sends the same signal as `kill` and `timeout`, whose users expect the job to end.
+        if seen == 0 and is_protected() and SYSTEM.is_shutting_down():
+            raise CommandError("this device is shutting down, and the job continues elsewhere", code=ExitCode.CANCELLED)
         seen += 1
         if seen == 1:
             say("cancelling: running items are stopped (Ctrl-C again kills the worker processes)")

@@ -97,7 +97,7 @@ def run_job(script: CompiledScript, job: CheckedJob, options: RunOptions) -> Job
     with ExitStack() as stack:
         with report_parameter_errors(job, types), _watch(options) as (watching, interrupts):
             handle = _start(stack, request, options, watching)
-            outcome = follow(handle, interrupts, watching.say, watching.lost)
+            outcome = follow(handle, interrupts, watching.say, watching.lost, lambda: watching.is_protected)
         _await_files(getattr(handle, "id", ""), outcome, watching)
         elapsed_s = time.monotonic() - began
         # Written before the stack is closed: the store of the job's leader holds the bytes.
@@ -122,7 +122,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport,
         with closing(handle):
             for warning in script.warnings if not (options.as_json or options.quiet) else ():
                 watching.say(f"{format_diagnostic(warning, source, wants_color(sys.stderr))}\n")
-            outcome = follow(handle, interrupts, watching.say, watching.lost)
+            outcome = follow(handle, interrupts, watching.say, watching.lost, lambda: watching.is_protected)
     _await_files(handle.id, outcome, watching)
     elapsed_s = time.monotonic() - began
     results = collect(outcome, job, LazyResultTypes(), options.out, owner=_name_owner(handle.id, job, options))

@@ -71,6 +71,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
         obstacle: why some of its items need the submitter's device in any case.
         is_late: the job was running when it got these terms, so the manifest counts only as a part of its records.
         command: that of an `each`, for display.
+        requirements: expressions that its script's steps need a device for.
     """
 
     kind: str
@@ -89,6 +90,7 @@ class DeliveryTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     obstacle: str = ""
     is_late: bool = False
     command: str = ""
+    requirements: list[str] = []
 
     @property
     def blobs(self) -> list[tuple[str, int]]:

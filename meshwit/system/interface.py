@@ -161,6 +161,10 @@ class OperatingSystem(ABC):
         """Seconds since the last keyboard or mouse input; 0 while another user is at a screen; None if unknown."""
         return None
 
+    def is_shutting_down(self) -> bool:
+        """Whether the system is known to be ending all programs, in order to power off or restart."""
+        return False
+
     def stay_awake(self) -> AbstractContextManager[object]:
         """Keep the device from sleeping for lack of input, if the system allows it. Any thread may end the block."""
         return nullcontext()

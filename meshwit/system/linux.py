@@ -100,6 +100,15 @@ class Linux(posix.Posix):
                 return last_read_s(terminals, time.time())
         return None
 
+    def is_shutting_down(self) -> bool:
+        """Ask systemd. Other init systems do not say."""
+        subprocess = lazy_module("subprocess")
+        try:
+            state = subprocess.run(["systemctl", "is-system-running"], capture_output=True, timeout=1).stdout
+        except (OSError, subprocess.TimeoutExpired):
+            return False
+        return bool(state.strip() == b"stopping")
+
     def stay_awake(self) -> contextlib.AbstractContextManager[object]:
         inhibitors: contextlib.AbstractContextManager[object] = _desktop.inhibit_idle_sleep()
         return inhibitors

@@ -68,6 +68,30 @@ def test_ctrl_c_cancels_a_protected_job(mesh, shell):
     assert read_files(shell.folder).items() >= EXPECTED.items()
 
 
+@pytest.mark.parametrize(("system_state", "end"), [("running", "cancelled"), ("stopping", "completed")])
+def test_sigterm_cancels_a_protected_job_unless_the_system_shuts_down(mesh, shell, system_state, end):
+    """A script stands in for `systemctl is-system-running`."""
+    shell(f"mkdir -p ../bin; printf '#!/bin/sh\\necho {system_state}' > ../bin/systemctl; chmod +x ../bin/systemctl")
+    job, command = mesh.start_protected(shell, f"env PATH=$PWD/../bin:$PATH {LONG}")
+    command.terminate()
+    shell.finish(command, code=130)
+    mesh.laptop.peer.terminate()
+    mesh.laptop.peer.wait()
+    mesh.laptop.peer = None
+    mesh.wait_for_state(job, end, mesh.box)
+    mesh.switch_on()
+    mesh.wait_for_delivery(job)
+    assert (read_files(shell.folder) == EXPECTED) == (end == "completed")
+
+
+def test_a_later_step_that_only_this_device_can_run_keeps_it_on(shell):
+    step = """Grid.ForEach(x in ["a"], ProcessingOptions(Requires: "peer == 'd0'")) => Text.Upper(x);"""
+    (shell.folder / "notes.wit").write_text(SCRIPT.replace("Blob:cover", f"{step} Blob:cover"))
+    started = shell(f"{LONG} --detach")
+    shell(f"meshwit cancel {started.stdout.strip()}")
+    assert "no other device meets its requirement `peer == 'd0'`: keep this device on" in started.stderr
+
+
 def test_files_and_values_arrive_without_the_command(mesh, shell):
     job, command = mesh.start_protected(shell, LONG)
     command.kill()

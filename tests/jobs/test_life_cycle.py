@@ -143,7 +143,8 @@ def attached_submitter_killed(mesh, kind, shell):
     ("make_kind", "event"), [(AttachedScript, attached_submitter_killed), (OwnProgram, scheduled_with_submitter_off)]
 )
 @pytest.mark.main_path
-def test_job_ends_on_a_device_without_programs(tmp_path, make_kind, event):
+def test_job_ends_on_a_device_without_programs(tmp_path, monkeypatch, make_kind, event):
+    monkeypatch.delenv("SHELL", raising=False)  # as in a container, where bash therefore looks up its user
     kind = make_kind(tmp_path, 26)
     with desk_of(2, *OPTIONS) as desk:
         mesh = LaptopMesh(desk.devices, desk.shell)

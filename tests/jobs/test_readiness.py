@@ -14,7 +14,9 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.model.delivery import DeliveryTerms, NamedProgram, ScriptDetails
 from meshwit.peer.delivery.named_programs import find_programs
 from meshwit.peer.delivery.readiness import SentSoftware, can_send_untraced, find_obstacle, is_long
-from meshwit.peer.delivery.script_inputs import ScriptInputs
+from meshwit.peer.delivery.script_inputs import ScriptInputs, list_requirements
+from meshwit.workspace.ahead.manifest import FolderManifest
+from meshwit.workspace.ahead.outside_inputs import find_outside_inputs
 
 GRADE = NamedProgram(b"grade", b"/home/a/bin/grade", is_called=True, is_system=False, is_standalone=True)
 PERL = NamedProgram(b"perl", b"/usr/bin/perl", is_called=True, is_system=True, is_standalone=False)
@@ -109,3 +111,34 @@ def test_a_binary_in_the_folder_needs_the_same_platform(tmp_path, command, is_po
     terms = DeliveryTerms("each", programs=find_programs([command], tmp_path, {}))
     obstacle = find_obstacle(terms, NOTHING, set(), has_views=False, has_platform=has_platform)
     assert not obstacle.reason if is_portable or has_platform else "./solve" in obstacle.reason
+
+
+@pytest.mark.parametrize(
+    ("options", "named"), [('Requires: "blender"', "blender"), ("Gpus: 1, Retries: count", "gpu"), ("Retries: 2", "")]
+)
+def test_the_requirements_of_a_script_are_known_before_it_runs(options, named):
+    text = f'Job:Main(Int:count) {{ Grid.ForEach(x in ["a"], ProcessingOptions({options})) => Text.Upper(x); }}'
+    found = list_requirements(compile_script(text, installed_registry().offer, "main.wit"), "Main")
+    assert [named in expression for expression in found] == [True] * bool(named)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux sends files outside the folder")
+@pytest.mark.parametrize(
+    ("named", "room", "sent", "unsent"),
+    [
+        (["../data"], 200, ["data/a", "data/deep/b"], ""),
+        (["link", "../data/a"], 200, ["data/a", "data/deep/b"], ""),
+        (["../data", "../c"], 150, ["c"], "data"),
+        (["../c"], 99, [], "/c"),
+        (["..", "/", "/tmp", "/dev/null", "/dev/stdout"], 1000, [], ""),
+        (["/proc/cpuinfo"], 1000, [], "/proc/cpuinfo"),
+    ],
+)
+def test_inputs_outside_the_folder_are_sent_whole_or_reported(tmp_path, named, room, sent, unsent):
+    for name in ("job/own", "data/a", "data/deep/b", "data/.secret", "c"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_bytes(bytes(100))
+    (tmp_path / "job/link").symlink_to("../data")
+    found = find_outside_inputs(FolderManifest(bytes(tmp_path / "job"), list(map(os.fsencode, named))), room)
+    assert sorted(filter(os.path.isfile, found.paths)) == [bytes(tmp_path / name) for name in sent]
+    assert found.unsent.endswith(unsent) if unsent else not found.unsent

@@ -99,3 +99,34 @@ def test_jobs_without_any_run_on_the_submitter(tmp_path):
         for job, shell in zip(jobs, shells, strict=True):
             mesh.wait_for_delivery(job)
             assert read_files(shell.folder) == kind.inputs | kind.outputs
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "run",
+    [
+        "ls -l {} | wc -l",
+        "id -un 0; id -un 54321 2> /dev/null || echo unknown; cat {}",
+        "cat ~/tables/head ~/data/{}/deep/part",
+        "grep -rh . ~/data/{} | sort -T /tmp",
+    ],
+    ids=["owner", "unknown_user", "second_outside_file", "outside_folder"],
+)
+def test_a_scheduled_job_has_what_no_run_has_used(run):
+    with desk_of(2, *OPTIONS) as desk:
+        mesh = LaptopMesh(desk.devices, desk.shell)
+        shell = mesh.shell()
+        shell("mkdir ~/tables; echo head > ~/tables/head")
+        shell("for n in a b; do mkdir -p ~/data/$n/deep; echo $n | tee $n > ~/data/$n/deep/part; done")
+        expected = "".join(shell(run.replace("{}", name)).stdout for name in "ab")
+        submitted = shell(f"each --detach {TOMORROW} '({run}) > {{}}.out' ::: a b")
+        assert "may be switched off" in submitted.stderr
+        job = submitted.stdout.strip()
+        mesh.switch_off()
+        with mesh.client(mesh.box) as client:
+            client.resume_job(job)
+        view = mesh.wait(job, lambda view: view["state"] in ("held", "completed"), mesh.box)
+        assert view["state"] == "completed", view["held_question"]
+        mesh.switch_on()
+        mesh.wait_for_delivery(job)
+        assert shell("cat a.out b.out").stdout == expected

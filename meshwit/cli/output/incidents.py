@@ -19,6 +19,7 @@ class Incidents(JobIncidents):
 
     Attributes:
         has_moved: the job has had more than one leader.
+        is_protected: it can end without this device.
     """
 
     def __init__(self, watching: Watcher, *, names_left_out: bool = False, names_earlier_runs: bool = False) -> None:
@@ -26,6 +27,7 @@ class Incidents(JobIncidents):
         self._names_left_out = names_left_out
         self._names_earlier_runs = names_earlier_runs
         self.has_moved = False
+        self.is_protected = False
         self.say = watching.say
         self.lost = watching.lost
         self._watching = watching
@@ -44,8 +46,10 @@ class Incidents(JobIncidents):
             self.say(earlier_run_warning(event.job))
         if self._names_earlier_runs and isinstance(event, events.JobWaiting):
             self.say(format_waiting(event.reason, event.starts_at))
-        if self._names_earlier_runs and isinstance(event, events.ProtectionChanged):
-            self.say(one_line(event.text, 400))
+        if isinstance(event, events.ProtectionChanged):
+            self.is_protected = event.text.startswith(events.PROTECTED)
+            if self._names_earlier_runs:
+                self.say(one_line(event.text, 400))
         self.has_moved |= event.epoch > 1
         self.note(event)
         self._watching(event)

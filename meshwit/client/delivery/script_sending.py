@@ -22,7 +22,7 @@ from meshwit.peer.delivery.script_inputs import ScriptInputs
 
 
 class ScriptSending:
-    """For one submission. `out` is None if its caller takes the values itself. Methods raise PeerError."""
+    """Sends one script ahead. `out` is None if its caller takes the values itself. Methods raise PeerError."""
 
     def __init__(
         self, script: ir.CompiledScript, job: ir.CheckedJob, out: Path | None, say: Callable[[str], None]

@@ -127,6 +127,7 @@ def _find_programs(plan: CommandPlan, runs: Sequence[RunInput]) -> list[NamedPro
 
 def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
     folder, variables = Path.cwd(), dict(os.environ)
+    seen: set[str] = set()
     yield from (glob.escape(path) if os.path.lexists(path) else path for path in plan.options.include)
     for run in runs:
         command = plan.template.command(Inputs(run.values, run.number), os.path.lexists)
@@ -134,3 +135,9 @@ def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
         named = {*needs.paths, *needs.append_only, *((needs.outside, *run.values) if needs.outside else ())}
         yield from (glob.escape(path) for path in named if path != "." and os.path.lexists(path))
         yield from needs.patterns
+        for path in needs.outside_paths - seen:
+            if os.path.lexists(path):
+                yield glob.escape(path)
+            elif "*" in command and any(glob.iglob(path)):  # otherwise a star stands for a name that it computes
+                yield path
+        seen |= needs.outside_paths

@@ -98,7 +98,7 @@ class _PendingDelivery:
 
 
 class DeliveryService:
-    """For one peer, with its `home` and `profile` folders. Create it on the running loop."""
+    """Delivers the results of the jobs that this peer has submitted. Create it on the running loop."""
 
     def __init__(self, engine: JobEngine, bulletin: BulletinService, home: Path, profile: Path) -> None:
         assert engine.replicated is not None
@@ -167,14 +167,17 @@ class DeliveryService:
         terms = self.find_own_terms(job)
         return await asyncio.to_thread(describe_missing_folder, terms) if terms else ""
 
-    async def find_obstacle(self, spec: JobSpec, standbys: Sequence[PeerId], *, is_plan: bool = False) -> Obstacle:
-        """Return why the devices that store a job or plan of this one could not finish it."""
-        if (
-            standbys
-            and spec.ticket.kind in ("", JobKind.SCRIPT, JobKind.EACH)
-            and self.sending.suits_only_this_device(spec)
-        ):
-            return Obstacle("no other device meets its requirements")
+    async def find_obstacle(
+        self, spec: JobSpec, standbys: Sequence[PeerId], *, is_plan: bool = False, requirements: Sequence[str] = ()
+    ) -> Obstacle:
+        """Return why the devices that store a job or plan of this one could not finish it.
+
+        `requirements` are those of a script without `DeliveryTerms`.
+        """
+        if standbys and spec.ticket.kind in ("", JobKind.SCRIPT, JobKind.EACH):
+            unmet = self.sending.find_unmet(spec, spec.delivery.requirements if spec.delivery else requirements)
+            if unmet:
+                return Obstacle(f"no other device meets its requirement `{unmet}`")
         if (terms := spec.delivery) is None or not standbys:
             return Obstacle()
         if terms.kind == JobKind.MAP and self.find_map_obstacle and not terms.obstacle:

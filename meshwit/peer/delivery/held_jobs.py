@@ -27,7 +27,7 @@ class _HeldJob(NamedTuple):
 
 
 class HeldJobs:
-    """For one peer, as a submitter and as a holder.
+    """Fetches the jobs that wait for this peer, and hands over those that wait for others.
 
     Attributes:
         awaited: the private jobs of this device that have started elsewhere, and are not delivered.

@@ -114,7 +114,7 @@ class _ReadingPace:
 
 
 class JobFolders:
-    """For one peer; a `replicated_jobs.SentFolders`."""
+    """Holds the folders of the jobs that this peer leads. Implements `replicated_jobs.SentFolders`."""
 
     def __init__(self, engine: JobEngine, deliveries: DeliveryState) -> None:
         assert engine.replicated is not None
@@ -278,7 +278,8 @@ class JobFolders:
             raise PeerError(f"the job's programs cannot be sent ahead: {reason}") from None
         assert taken.software is not None
         inputs = [*terms.inputs, *((blob.hash, blob.size) for blob in taken.inputs)]
-        return msgspec.structs.replace(terms, software=(taken.software.hash, taken.software.size), inputs=inputs)
+        software, obstacle = (taken.software.hash, taken.software.size), terms.obstacle or sending.unsent
+        return msgspec.structs.replace(terms, software=software, inputs=inputs, obstacle=obstacle)
 
     async def _begin_sending(
         self, base: StoredContent, programs: Sequence[NamedProgram], variables: Mapping[str, str]
@@ -304,7 +305,7 @@ class JobFolders:
                     self.record_changes(job)
                     traced = await asyncio.to_thread(sending.list_traced, trace, size) if size else None
                     await asyncio.shield(self._replication.secured(job))
-                    opened.software = SentSoftware(has_named=True, traced=traced)
+                    opened.software = SentSoftware(has_named=True, traced=traced, unsent=sending.unsent)
                 else:
                     opened.is_sending_software, opened.has_sent_software = False, size > 0
                 await asyncio.sleep(TRACE_EVERY_S)

@@ -16,12 +16,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from meshwit.events import ProtectionChanged
+from meshwit.events import PROTECTED, ProtectionChanged
 from meshwit.lang import compiled_script as ir
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
@@ -78,7 +78,7 @@ class JobProtection:
 
     def _watch_sent_job(self, running: RunningJob, spec: JobSpec) -> None:
         if spec.has_folder and spec.submitter == self._engine.me and spec.ticket.kind in (JobKind.SCRIPT, JobKind.EACH):
-            self._run_beside(running, self._report_standbys(running, is_announced=False))
+            self._run_beside(running, self._report_standbys(running, (), is_announced=False))
 
     def _run_beside(self, running: RunningJob, work: Coroutine[Any, Any, None]) -> None:
         working, ending = asyncio.create_task(work), asyncio.create_task(running.ended.wait())
@@ -107,7 +107,8 @@ class JobProtection:
             self._report(running, f"not protected: {reason}")
             await self._deliveries.folders.abandon_late(running)
         else:
-            await self._report_standbys(running, is_announced=True)
+            requirements = await asyncio.to_thread(lambda: script_inputs.list_requirements(script, spec.name))
+            await self._report_standbys(running, requirements, is_announced=True)
 
     async def _send_ahead(
         self, running: RunningJob, spec: JobSpec, script: ir.CompiledScript, asked: Submission
@@ -158,25 +159,25 @@ class JobProtection:
     def _list_standbys(self, running: RunningJob) -> list[PeerId]:
         return self._deliveries.sending.list_ready(running.id)
 
-    async def _report_standbys(self, running: RunningJob, *, is_announced: bool) -> None:
+    async def _report_standbys(self, running: RunningJob, requirements: Sequence[str], *, is_announced: bool) -> None:
         """Keep `running.protection` up to date while this peer leads the job."""
         while (term := self._replication.term(running.id)) and term.log == (running.epoch, self._engine.me):
             is_about_to_change = self._deliveries.folders.is_sending_software(running.id)
-            if not is_about_to_change and (state := await self._describe(running)) != running.protection:
+            if not is_about_to_change and (state := await self._describe(running, requirements)) != running.protection:
                 await asyncio.shield(self._replication.secured(running.id))  # a new standby has to catch up
-                if state != await self._describe(running):
+                if state != await self._describe(running, requirements):
                     continue
                 self._report(running, state, is_announced=is_announced)
             await asyncio.sleep(CHECK_EVERY_S)
 
-    async def _describe(self, running: RunningJob) -> str:
+    async def _describe(self, running: RunningJob, requirements: Sequence[str]) -> str:
         if not (standbys := self._list_standbys(running)):
             return "not protected: no other device has the job"
         names = ", ".join(sorted(map(self._engine.mesh.name_of, standbys)))
         spec = self._replication.stored_jobs.specs[running.id]
-        if reason := (await self._deliveries.find_obstacle(spec, standbys)).reason:
+        if reason := (await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)).reason:
             return f"not protected: the job is stored on {names} too, but {reason}"
-        return f"protected: the job is stored on {names} too, so {self._engine.name} may be switched off"
+        return f"{PROTECTED} the job is stored on {names} too, so {self._engine.name} may be switched off"
 
     def _report(self, running: RunningJob, state: str, *, is_announced: bool = True) -> None:
         running.protection = state

@@ -32,7 +32,7 @@ class PrivateJobParts(msgspec.Struct, frozen=True):
 
 
 class PrivatePartStore:
-    """For one peer. The runs of a repeating job share the id of their plan."""
+    """Stores the private parts of jobs. The runs of a repeating job share the id of their plan."""
 
     def __init__(self, engine: JobEngine, profile: Path) -> None:
         self._engine, self._profile = engine, profile

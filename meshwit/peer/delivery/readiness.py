@@ -23,10 +23,12 @@ class SentSoftware(NamedTuple):
     Attributes:
         has_named: they have the programs that it names, with their shared libraries.
         traced: the words of those that an ended run has used, whose other files they have too. None before such a run.
+        unsent: says which named or used file did not fit; empty if all did.
     """
 
     has_named: bool = False
     traced: Set[bytes] | None = None
+    unsent: str = ""
 
 
 class Obstacle(NamedTuple):
@@ -58,8 +60,8 @@ def find_obstacle(
         has_views: they can all run software of the submitter.
         has_platform: one of them has its operating system and architecture.
     """
-    if terms.obstacle or terms.programs is None:
-        return Obstacle(terms.obstacle)
+    if (reason := terms.obstacle or sent.unsent) or terms.programs is None:
+        return Obstacle(reason)
     for program in terms.programs:
         if program.is_binary and program.is_in_folder and not has_platform:
             return Obstacle(f"`{display_path(program.word)}` is compiled for another system or architecture")

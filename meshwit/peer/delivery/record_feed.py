@@ -46,7 +46,7 @@ class _StoredCopy(msgspec.Struct, frozen=True):
 
 
 class RecordFeed:
-    """For one peer, which also answers the others."""
+    """Reads the records of jobs wherever they are stored, and serves this peer's to the others."""
 
     def __init__(self, engine: JobEngine) -> None:
         assert engine.replicated is not None

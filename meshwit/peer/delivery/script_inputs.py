@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,8 +18,10 @@ from meshwit.lang.runtime.job_tasks import list_calls_in_folder
 from meshwit.model.delivery import DeliveryTerms, JobKind, ScriptDetails
 from meshwit.peer.delivery.named_programs import find_programs
 from meshwit.plugins.registry import OWN
+from meshwit.plugins.variables.options import ProcessingOptionsType, make_options
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.workspace.ahead.manifest import FolderManifest, store_manifest
+from meshwit.workspace.ahead.outside_inputs import matches_input
 
 _PLAIN_TYPES: Final = frozenset({"Bool", "Int", "Long", "Double", "String"})
 _FILE_TYPES: Final = ("Blob", "Image", "Video")
@@ -60,7 +63,8 @@ class ScriptInputs:
     def make_terms(self, store: BlobSource) -> DeliveryTerms:
         """Return the terms that deliver the job's values. Raises OSError."""
         stored = store_manifest(self.details, store)
-        return DeliveryTerms(JobKind.SCRIPT, self.details.out, (stored.hash, stored.size))
+        requirements = list_requirements(self._script, self._job)
+        return DeliveryTerms(JobKind.SCRIPT, self.details.out, (stored.hash, stored.size), requirements=requirements)
 
     def add_programs(self, terms: DeliveryTerms, folder: Path, variables: Mapping[str, str]) -> DeliveryTerms:
         """Add the programs that any string may name to the terms, if the job runs some."""
@@ -76,7 +80,7 @@ class ScriptInputs:
         programs = find_programs(self._list_strings()[:_COMMANDS_MAX], folder, variables)
         files = {os.fsdecode(program.file) for program in programs}
         outside = (path for path in self._list_patterns() if path.startswith(("/", "../")) and path not in files)
-        return replace(terms, programs=programs, names_outside=any(os.path.isfile(folder / path) for path in outside))
+        return replace(terms, programs=programs, names_outside=matches_input(outside, folder))
 
     def describe_folder(self, folder: Path, store: BlobSource, variables: Mapping[str, str]) -> FolderManifest:
         """Return a manifest without entries."""
@@ -103,7 +107,26 @@ class ScriptInputs:
                     yield os.path.expanduser(pattern) if self.runs_programs and pattern.startswith("~/") else pattern
 
 
-def _may_have_live_paths(call: ir.Invoke) -> bool:
+def list_requirements(script: ir.CompiledScript, job: str) -> list[str]:
+    """Return what a job's activities and Grid options require of a device, as far as the script spells it out."""
+    found = []
+    for node in nodes_of(script, job):
+        if not isinstance(node, ir.Invoke):
+            continue
+        found.append(node.activity.requires)
+        if node.activity.name.partition(".")[0] == ProcessingOptionsType.name:
+            given = {name: part.value for name, part in _name_arguments(node).items() if isinstance(part, ir.Constant)}
+            with contextlib.suppress(ValueError):  # the job reports that when it reaches the line
+                options = make_options(**given)
+                found += [options.requires, options.taken().requirement]
+    return [expression for expression in dict.fromkeys(found) if expression]
+
+
+def _name_arguments(call: ir.Invoke) -> dict[str, ir.Expression]:
     names = (parameter.name for parameter in call.activity.forms[call.form].parameters)
-    live = dict(zip(names, call.arguments, strict=False)).get("live")
+    return dict(zip(names, call.arguments, strict=False))
+
+
+def _may_have_live_paths(call: ir.Invoke) -> bool:
+    live = _name_arguments(call).get("live")
     return bool(live.value) if isinstance(live, ir.Constant) else live is not None

@@ -20,11 +20,12 @@ from meshwit.peer.delivery.job_secrets import PrivatePartStore
 from meshwit.peer.delivery.messages import JobId, SendingView
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.leader.steps.eligibility import left_to_worker, with_programs
-from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.peer_calls import PROTECTS_JOBS
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
+from meshwit.requirements.expressions import parse_requirement
 from meshwit.workspace.file_view.availability import FILE_VIEW
 
 _OFFERED_MAX: Final = 10_000
@@ -42,7 +43,7 @@ class _OfferedFiles(msgspec.Struct, frozen=True):
 
 
 class InputSending:
-    """For one peer, as a sender and as a standby."""
+    """Sends the inputs of this peer's jobs to standbys, and accepts those of other peers."""
 
     def __init__(self, engine: JobEngine, private: PrivatePartStore) -> None:
         assert engine.replicated is not None
@@ -123,13 +124,15 @@ class InputSending:
         own, other = self._engine.capabilities, self._find_capabilities(peer)
         return all(own[name] == other.get(name) for name in ("os", "arch"))
 
-    def suits_only_this_device(self, spec: JobSpec) -> bool:
-        """Whether every other linked device is known to fail a job's `--requires`."""
-        if spec.needs is None or not spec.needs.requires:
-            return False
+    def find_unmet(self, spec: JobSpec, requirements: Sequence[str]) -> str:
+        """Return a requirement of a job's options or script that every other linked device is known to fail."""
+        of_options = (spec.needs.requires, spec.needs.resources.requirement) if spec.needs else ()
         workers = self._engine.leader_service.workers.values()
-        settings = with_programs(with_job_needs(StepSettings(), spec.needs), (), workers)
-        return all(left_to_worker(worker, (), settings) is None for worker in workers if not worker.home)
+        for expression in filter(None, (*of_options, *requirements)):
+            settings = with_programs(StepSettings(requires=parse_requirement(expression)), (), workers)
+            if all(left_to_worker(worker, (), settings) is None for worker in workers if not worker.home):
+                return expression
+        return ""
 
     def _find_capabilities(self, peer: PeerId) -> Mapping[str, object]:
         worker = self._engine.leader_service.workers.get(peer)

@@ -43,6 +43,11 @@ class SoftwareSending:
         self._survey = _sent_software.SoftwareSurvey(manifest, exported, engine.blobs, room)
         self._engine, self._folder, self._programs, self._variables = engine, manifest.folder, programs, variables
 
+    @property
+    def unsent(self) -> str:
+        """Which named or used file did not fit into the sets so far; empty if all did."""
+        return str(self._survey.unsent)
+
     def take(self, trace: Path | None) -> ChangeSet:
         """Return a set with the files that earlier ones lack."""
         profile = _served_views.describe_caller(self._engine.me, self._folder, self._variables)

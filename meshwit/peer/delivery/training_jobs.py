@@ -35,7 +35,7 @@ _CHUNK_BYTES: Final = 16 * 1024
 
 
 class TrainingJobs:
-    """For one peer, whose home folder is `home`. Create it on the running loop."""
+    """Runs the stored trainings that this peer leads. Create it on the running loop."""
 
     def __init__(self, engine: JobEngine, folders: JobFolders, home: Path) -> None:
         assert engine.replicated is not None

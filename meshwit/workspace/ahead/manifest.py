@@ -37,7 +37,7 @@ from meshwit.workspace.paths import CACHE_FOLDER, display_path, parents
 
 NAMED_BYTES_MAX: Final = 20 * 10**9
 OTHER_BYTES_MAX: Final = 200 * 10**6
-"""Of the files that a job does not name, the smallest first."""
+"""Files that a job does not name are sent up to this total, the smallest first."""
 NAMED_ENTRIES_MAX: Final = 1_000_000
 OTHER_ENTRIES_MAX: Final = 20_000
 """Folders that a job does not name are listed only within this number of entries."""
@@ -87,12 +87,12 @@ class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def store_manifest(manifest: msgspec.Struct, store: BlobSource) -> StoredContent:
-    """Raises OSError."""
+    """Encode a manifest into a blob. Raises OSError."""
     return stored_content(store.put(msgspec.msgpack.encode(manifest)))
 
 
 def load_manifest(content: StoredContent, store: BlobSource) -> FolderManifest:
-    """Raises OSError and ValueError."""
+    """Decode a stored manifest. Raises OSError and ValueError."""
     with open_content(content, store) as file:
         return msgspec.msgpack.decode(file.read(), type=FolderManifest)
 
@@ -145,7 +145,7 @@ def find_room(blob_folder: Path, *, has_standby: bool) -> int:
 
 
 def make_packer(store: BlobSource) -> ContentPacker:
-    """For the contents of one manifest."""
+    """Return a packer for the contents of one manifest."""
     return ContentPacker(store, room=_INLINE_BYTES)
 
 

@@ -23,6 +23,17 @@ _READ_AT_START: Final = (
     "/usr/lib/*/gconv/gconv-modules.cache",
     "/usr/lib/ssl/openssl.cnf",
 )
+_NAME_SERVICES: Final = (
+    "/var/run/nscd",
+    "/var/lib/sss",
+    "/var/lib/misc",
+    "/etc/userdb",
+    "/usr/lib/userdb",
+    "/run/userdb",
+)
+"""The C library tries these to look up a user, as `ls -l` does, and bash when it starts without `SHELL`."""
+_NAME_MODULES: Final = ("/usr/lib*/libnss_*.so.2", "/usr/lib/*/libnss_*.so.2")
+"""It loads these for the same purpose, although no program lists them among its libraries."""
 _READ_FOR_LANGUAGE: Final = (
     "/usr/lib/locale/locale-archive",
     "/usr/lib/locale/{}[._]*/**",
@@ -39,7 +50,8 @@ def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) 
     """Yield the real paths of programs, of their libraries and locales, and of the links that lead to them."""
     library_path, known = os.fsencode(variables.get("LD_LIBRARY_PATH", "")), set[bytes]()
     paths = list(map(os.fsencode, _list_settings(variables)))
-    for program in programs:
+    modules = [file for pattern in _NAME_MODULES for file in glob.glob(os.fsencode(pattern))]
+    for program in (*programs, *modules):
         paths.append(program)
         for part, _ in list_loaded_parts(os.path.realpath(program), library_path, known):
             paths += [part, *list_search_folders(part, library_path)]
@@ -50,6 +62,7 @@ def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) 
 
 def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
     yield from (variables.get(name, "") for name in ("BASH_ENV", "HOME", "OLDPWD", "PWD", "TMPDIR"))
+    yield from _NAME_SERVICES
     if zone := variables.get("TZ", "").removeprefix(":"):
         yield os.path.join("/usr/share/zoneinfo", zone)
     locales = ":".join(value for name, value in variables.items() if name.startswith(("LANG", "LC_")))

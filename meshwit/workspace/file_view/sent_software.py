@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import glob
 import os
 import stat
 import sys
@@ -19,6 +18,7 @@ from meshwit.blob import BlobSource
 from meshwit.system.mounting.device_paths import KERNEL_FOLDERS
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.ahead.manifest import FolderManifest, describe_omitted, make_packer, read_entry
+from meshwit.workspace.ahead.outside_inputs import find_outside_inputs
 from meshwit.workspace.ahead.program_files import list_program_files
 from meshwit.workspace.ahead.stand_in import StandIn
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind
@@ -27,7 +27,7 @@ from meshwit.workspace.file_view.queries import PRIVATE_LINK, ExaminePaths, List
 from meshwit.workspace.file_view.traced_files import READ
 from meshwit.workspace.folder_listing import is_internal_name
 from meshwit.workspace.observations import IS_OWN, MAY_WRITE, FileStatus
-from meshwit.workspace.paths import parents
+from meshwit.workspace.paths import display_path, parents
 
 UNREAD_BYTES_MAX: Final = 4 * 10**6
 """A larger file is sent only if it was read, and not merely looked up."""
@@ -42,11 +42,15 @@ class SoftwareSurvey:
     Args:
         exported: knows what is private.
         room: the bytes that may be stored.
+
+    Attributes:
+        unsent: says which named or used file did not fit; empty while all do.
     """
 
     def __init__(self, manifest: FolderManifest, exported: ExportedFiles, store: BlobSource, room: int) -> None:
         self._manifest, self._exported, self._store = manifest, exported, store
         self._room = room
+        self.unsent = ""
         self._handled: set[bytes] = set()
         self._offset = 0
 
@@ -57,7 +61,10 @@ class SoftwareSurvey:
 
         The first call adds what the job names, including the files of these `programs`.
         """
-        named = [] if self._handled else [*self._list_named(), *self._list_programs(variables, programs)]
+        named = []
+        if not self._handled:
+            inputs, self.unsent = find_outside_inputs(self._manifest, self._room)
+            named = [*self._list_programs(variables, programs), *inputs]
         # Runs are still extending the trace, so its last entry may be incomplete.
         data = trace.read_bytes()[self._offset :].rpartition(b"\0")[0] if trace else b""
         self._offset += len(data)
@@ -75,18 +82,6 @@ class SoftwareSurvey:
     def _shorten(self, path: bytes) -> bytes:
         return path.removeprefix(self._manifest.folder + b"/")
 
-    def _list_named(self) -> Iterator[bytes]:
-        """The inputs that may be outside the folder, and the links that lead to them."""
-        folder = self._manifest.folder
-        for pattern in self._manifest.named:
-            known = self._manifest.entries.get(pattern)
-            is_sent = b"\0" in pattern or (known is not None and known.kind is not EntryKind.LINK)
-            for match in () if is_sent else glob.iglob(os.path.join(glob.escape(folder), pattern)):
-                real = os.path.realpath(match)
-                if not real.startswith(folder + b"/"):
-                    yield from map(os.path.realpath, parents(match))
-                    yield real
-
     def _list_programs(self, variables: Mapping[str, str], programs: Sequence[bytes]) -> Iterator[bytes]:
         """The named programs, the places where a shell looks for them, and their libraries."""
         folders = [folder for folder in os.fsencode(variables.get("PATH", "")).split(b":") if os.path.isabs(folder)]
@@ -103,6 +98,8 @@ class SoftwareSurvey:
         status = os.lstat(path)
         is_folder = stat.S_ISDIR(status.st_mode)
         if not is_folder and status.st_size > min(self._room, self._room if is_read else UNREAD_BYTES_MAX):
+            if is_read:
+                self.unsent = self.unsent or f"{display_path(short)} is too large to be sent ahead"
             return False
         self._handled.add(path)
         if path not in KERNEL_FOLDERS and path != self._manifest.folder:

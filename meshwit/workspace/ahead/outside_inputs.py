@@ -1,0 +1,95 @@
+"""Finds the inputs that a job names outside its folder. Only a standby with a file view can use them."""
+
+from __future__ import annotations
+
+import glob
+import itertools
+import os
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from meshwit.blob import size_text
+from meshwit.system import SYSTEM, known_tools
+from meshwit.workspace.ahead.manifest import OTHER_ENTRIES_MAX, FolderManifest
+from meshwit.workspace.entries import EntryKind
+from meshwit.workspace.paths import display_path, parents
+
+
+class OutsideInputs(NamedTuple):
+    """The real paths to send, and why some inputs are not among them. `unsent` is empty if all are."""
+
+    paths: list[bytes]
+    unsent: str
+
+
+def matches_input(patterns: Iterable[str], folder: Path) -> bool:
+    """Whether any of some patterns matches a file or folder that a job in this folder may read."""
+    real = os.fsencode(os.path.realpath(folder))
+    matches = (match for pattern in patterns if "\0" not in pattern for match in glob.iglob(pattern, root_dir=folder))
+    return any(_may_be_input(os.fsencode(os.path.realpath(folder / match)), real) for match in matches)
+
+
+def find_outside_inputs(manifest: FolderManifest, room: int) -> OutsideInputs:
+    """Choose the inputs that fit into `room` bytes. A folder goes whole or not at all, since a part protects no job."""
+    paths: dict[bytes, None] = {}
+    unsent, total = "", 0
+    for named in _match_named(manifest):
+        if _is_of_kernel(named):
+            # Every device has `/dev/null` and the link `/dev/stdout`, but not this one's `/dev/shm/table`.
+            if os.path.isfile(named) and not os.path.islink(named):
+                unsent = unsent or f"only this device has {display_path(named)}"
+            continue
+        real = os.path.realpath(named)
+        if real.startswith(manifest.folder + b"/"):
+            continue
+        # The listing of each folder on the way includes the links that lead to the input.
+        paths |= dict.fromkeys(map(os.path.realpath, parents(named)))
+        if not _may_be_input(real, manifest.folder):
+            paths[real] = None
+            continue
+        tree = list(itertools.islice(_walk(real), OTHER_ENTRIES_MAX + 1))
+        size = sum(os.path.getsize(path) for path in set(tree) if path not in paths and os.path.isfile(path))
+        if len(tree) > OTHER_ENTRIES_MAX:
+            unsent = unsent or f"{display_path(named)} has more than {OTHER_ENTRIES_MAX:,} entries"
+        elif total + size > room:
+            unsent = unsent or f"only {size_text(room)} can be sent ahead, without {display_path(named)}"
+        else:
+            paths |= dict.fromkeys(tree)
+            total += size
+        if os.path.isdir(real):  # runs can at least write new files there
+            paths[real] = None
+    return OutsideInputs(list(paths), unsent)
+
+
+def _match_named(manifest: FolderManifest) -> Iterator[bytes]:
+    for pattern in manifest.named:
+        known = manifest.entries.get(pattern)
+        is_sent = known is not None and known.kind is not EntryKind.LINK
+        if not is_sent and b"\0" not in pattern:
+            yield from glob.iglob(os.path.join(glob.escape(manifest.folder), pattern))
+
+
+def _walk(top: bytes) -> Iterator[bytes]:
+    """Yield a path and all below it, with the targets of links. Hidden files may hold secrets, so they stay."""
+    yield top
+    for parent, folders, files in os.walk(top):
+        folders[:] = [name for name in folders if not name.startswith(b".")]
+        visible = (name for name in (*folders, *files) if not name.startswith(b"."))
+        yield from (os.path.realpath(os.path.join(parent, name)) for name in visible)
+
+
+def _is_of_kernel(path: bytes) -> bool:
+    return any((path + b"/").startswith(folder + b"/") for folder in known_tools.KERNEL_INTERFACES.entries)
+
+
+def _may_be_input(path: bytes, folder: bytes) -> bool:
+    """Whether a real path can be an input of a job in this folder.
+
+    Commands name the folders above their own and the temporary ones as places, as in `cd ..` or `sort -T /tmp`.
+    """
+    if (folder + b"/").startswith(path.rstrip(b"/") + b"/") or _is_of_kernel(path):
+        return False
+    if os.path.isdir(path):
+        return os.fsdecode(path) not in map(os.path.realpath, SYSTEM.temporary_folders())
+    return os.path.isfile(path)
