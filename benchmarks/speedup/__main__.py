@@ -40,7 +40,8 @@ class Dataset:
     def measure(self, line: str, cores: int = 1) -> float:
         """Return the seconds that a line takes."""
         pin = f"taskset -pc {','.join(self._hosts.cores[:cores])} $$ > /dev/null; jobs={cores}"
-        self.shell("rm -rf out; mkdir out; sync")
+        # A virtual machine may drop idle pages within seconds, so that only some of the lines would read from disk.
+        self.shell("rm -rf out; mkdir out; sync; find in -type f -exec cat {} + > /dev/null")
         done = self.shell(f"{pin}; began=$EPOCHREALTIME; {{ {line}; }} >&2 && echo $began $EPOCHREALTIME")
         result = self.shell(self._workload.check).stdout
         self._expected = self._expected or result
