@@ -112,7 +112,8 @@ def test_jobs_without_any_run_on_the_submitter(tmp_path):
     ],
     ids=["owner", "unknown_user", "second_outside_file", "outside_folder"],
 )
-def test_a_scheduled_job_has_what_no_run_has_used(run):
+def test_a_scheduled_job_has_what_no_run_has_used(run, monkeypatch):
+    monkeypatch.delenv("SHELL", raising=False)
     with desk_of(2, *OPTIONS) as desk:
         mesh = LaptopMesh(desk.devices, desk.shell)
         shell = mesh.shell()

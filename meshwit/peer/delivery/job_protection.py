@@ -175,8 +175,11 @@ class JobProtection:
             return "not protected: no other device has the job"
         names = ", ".join(sorted(map(self._engine.mesh.name_of, standbys)))
         spec = self._replication.stored_jobs.specs[running.id]
-        if reason := (await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)).reason:
-            return f"not protected: the job is stored on {names} too, but {reason}"
+        obstacle = await self._deliveries.find_obstacle(spec, standbys, requirements=requirements)
+        if obstacle.is_temporary and self._deliveries.folders.awaits_software(running.id):
+            return f"not protected yet: its programs go to {names} once a run on {self._engine.name} has used them"
+        if obstacle.reason:
+            return f"not protected: the job is stored on {names} too, but {obstacle.reason}"
         return f"{PROTECTED} the job is stored on {names} too, so {self._engine.name} may be switched off"
 
     def _report(self, running: RunningJob, state: str, *, is_announced: bool = True) -> None:

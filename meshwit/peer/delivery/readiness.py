@@ -79,4 +79,7 @@ def find_obstacle(
         return Obstacle()
     if not unknown[0].file:
         return Obstacle("it computes the name of a program", has_views)
-    return Obstacle(f"`{display_path(unknown[0].word)}` may load files that have not been sent", has_views)
+    name = display_path(unknown[0].word)
+    if has_views and sent.traced is not None:
+        return Obstacle(f"the command or a script that it runs names `{name}`, whose files no first run has used", True)
+    return Obstacle(f"`{name}` may load files that have not been sent", has_views)

@@ -18,7 +18,7 @@ from meshwit.lang.runtime.job_tasks import list_calls_in_folder
 from meshwit.model.delivery import DeliveryTerms, JobKind, ScriptDetails
 from meshwit.peer.delivery.named_programs import find_programs
 from meshwit.plugins.registry import OWN
-from meshwit.plugins.variables.options import ProcessingOptionsType, make_options
+from meshwit.plugins.variables.options import ProcessingOptions, ProcessingOptionsType, make_options
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.workspace.ahead.manifest import FolderManifest, store_manifest
 from meshwit.workspace.ahead.outside_inputs import matches_input
@@ -111,15 +111,22 @@ def list_requirements(script: ir.CompiledScript, job: str) -> list[str]:
     """Return what a job's activities and Grid options require of a device, as far as the script spells it out."""
     found = []
     for node in nodes_of(script, job):
-        if not isinstance(node, ir.Invoke):
-            continue
-        found.append(node.activity.requires)
-        if node.activity.name.partition(".")[0] == ProcessingOptionsType.name:
-            given = {name: part.value for name, part in _name_arguments(node).items() if isinstance(part, ir.Constant)}
-            with contextlib.suppress(ValueError):  # the job reports that when it reaches the line
-                options = make_options(**given)
-                found += [options.requires, options.taken().requirement]
+        if isinstance(node, ir.Invoke):
+            found.append(node.activity.requires)
+        if (options := _read_options(node)) is not None:
+            found += [options.requires, options.taken().requirement]
     return [expression for expression in dict.fromkeys(found) if expression]
+
+
+def _read_options(node: object) -> ProcessingOptions | None:
+    """Return the Grid options that a node makes, without the fields that it computes."""
+    if isinstance(node, ir.Constant) and isinstance(node.value, ProcessingOptions):
+        return node.value
+    if isinstance(node, ir.Invoke) and node.activity.name == ProcessingOptionsType.name:
+        given = {name: part.value for name, part in _name_arguments(node).items() if isinstance(part, ir.Constant)}
+        with contextlib.suppress(ValueError):  # the job reports that when it reaches the line
+            return make_options(**given)
+    return None
 
 
 def _name_arguments(call: ir.Invoke) -> dict[str, ir.Expression]:

@@ -62,14 +62,14 @@ def list_program_files(programs: Iterable[bytes], variables: Mapping[str, str]) 
 
 def _list_settings(variables: Mapping[str, str]) -> Iterator[str]:
     yield from (variables.get(name, "") for name in ("BASH_ENV", "HOME", "OLDPWD", "PWD", "TMPDIR"))
-    yield from _NAME_SERVICES
     if zone := variables.get("TZ", "").removeprefix(":"):
         yield os.path.join("/usr/share/zoneinfo", zone)
     locales = ":".join(value for name, value in variables.items() if name.startswith(("LANG", "LC_")))
     languages = set(re.findall(r"(?:^|:)([A-Za-z]+)", locales))
     patterns = [pattern.format(language) for language in languages for pattern in _READ_FOR_LANGUAGE]
-    for pattern in (*_READ_AT_START, *patterns):
-        yield from glob.glob(pattern, recursive=True)
+    for pattern in (*_READ_AT_START, *_NAME_SERVICES, *patterns):
+        # A path that does not exist counts too, since the folders on the way to it prove that.
+        yield from glob.glob(pattern, recursive=True) if "*" in pattern else [pattern]
 
 
 def _follow_links(path: bytes) -> Iterator[bytes]:
