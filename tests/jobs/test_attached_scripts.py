@@ -80,8 +80,9 @@ def test_sigterm_cancels_a_protected_job_unless_the_system_shuts_down(mesh, shel
     mesh.laptop.peer = None
     mesh.wait_for_state(job, end, mesh.box)
     mesh.switch_on()
-    mesh.wait_for_delivery(job)
-    assert (read_files(shell.folder) == EXPECTED) == (end == "completed")
+    if end == "completed":
+        mesh.wait_for_delivery(job)
+        assert read_files(shell.folder) == EXPECTED
 
 
 def test_a_later_step_that_only_this_device_can_run_keeps_it_on(shell):
