@@ -47,7 +47,7 @@ PACKAGE_IMPORTS = {
 PEER_SHARED = "bench dht gossip lang plugins reporting.borrowed_work requirements"
 VIEW_INTERFACE = (
     "workspace.file_view.availability workspace.file_view.call_protocol workspace.file_view.credentials "
-    "workspace.file_view.view_variables"
+    "workspace.file_view.view_or_copy workspace.file_view.view_variables"
 )
 FOLDERS = "programs workspace workspace.file_view"
 CALLER = "environments pycall.caller_context"
@@ -119,7 +119,7 @@ CORE_MODULES = (
     "meshwit/workspace/commits/validation.py",
     "meshwit/workspace/commits/rerun_placement.py",
     "meshwit/workspace/commits/tool_state.py",
-    "meshwit/workspace/file_view/module_searches.py",
+    *(f"meshwit/workspace/file_view/{name}.py" for name in ("module_searches", "task_recall", "view_or_copy")),
     "meshwit/workspace/observations.py",
     *(f"meshwit/programs/run_cache/{name}.py" for name in ("listed_names", "program_traits", "run_settings")),
     "meshwit/peer/exec/pool_core.py",

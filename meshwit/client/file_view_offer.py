@@ -15,15 +15,8 @@ from meshwit.requirements.conditions import Every, Has
 from meshwit.requirements.expressions import parse_requirement
 from meshwit.requirements.installed_programs import PROGRAM, conditions, expand_program_names, undecided_conditions
 from meshwit.system import SYSTEM
-from meshwit.workspace.file_view.availability import (
-    FILE_VIEW,
-    OBSTACLE,
-    TURNED_OFF,
-    CallerView,
-    ViewTerms,
-    explain_copying,
-    is_wanted,
-)
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF, CallerView, ViewTerms, is_wanted
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 
 def choose_terms(requires: str, members: Sequence[PeerView], program: str = "") -> ViewTerms | None:

@@ -46,7 +46,7 @@ from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
-from meshwit.workspace.transient_contents import restore_parts
+from meshwit.workspace.transient_contents import discard_transient, restore_parts
 from meshwit.workspace.wasted_work import WastedWork
 
 if TYPE_CHECKING:
@@ -140,6 +140,8 @@ class Settlement:
             outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
             outcome = f"{NOT_APPLIED}: {reason.strerror or reason}"
+        if self._folder.takes_transient and not isinstance(outcome, SettledRun):
+            discard_transient(reply.changes, self._folder.store)
         if isinstance(outcome, str):
             record(reply := reply.failed(f"{reply.error}; {outcome}" if reply.error else outcome)).write()
             return SettledRun(reply, is_applied=False)

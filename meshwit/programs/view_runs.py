@@ -183,7 +183,7 @@ class _KeptView:
                 view.live.finish(has_succeeded=not reply.failure, has_processes=False)
             remote = self._source if isinstance(self._source, RemoteFiles) else None
             # `finish` resets both.
-            stalled_s, fetched_bytes = (remote.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
+            stalled_s, fetched_bytes = (remote.stalls.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
             inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
         if job.runs <= REPORTED_RUNS:
@@ -216,7 +216,7 @@ class _KeptView:
             detail = f"used an instruction that the processor of {program.host.name} lacks"
             return ViewFault(ViewFaultKind.PROCESSOR, detail)
         may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
-        if reply.timed_out and may_repeat and self._source.stalled_s > STALLED_SHARE_MAX * reply.seconds:
+        if reply.timed_out and may_repeat and self._source.stalls.stalled_s > STALLED_SHARE_MAX * reply.seconds:
             return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         errors = read_errors(view.private)
         if job.is_traced and not view.intercepts_calls and b"ptrace" in errors:  # nothing could make way for it

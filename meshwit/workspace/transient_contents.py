@@ -11,6 +11,8 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import shutil
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final, TypeAlias
@@ -69,6 +71,51 @@ class TransientPacker(ContentPacker):
         return BundledContent(name, BUNDLE_BYTES, start, len(data))
 
 
+class LivePacker(ContentPacker):
+    """Packs one message of live files, whose large contents are transient blobs that last until `close`.
+
+    It makes no bundles, since each live file is committed by itself, and a commit removes its blobs.
+    """
+
+    def __init__(self, store: BlobSource) -> None:
+        super().__init__(store)
+        self._places: list[Path] = []
+
+    def file(self, path: Path, size: int, *, is_final: bool = False) -> Content:
+        """See `ContentPacker`."""
+        if size <= SMALL_BYTES_MAX or not isinstance(self._store, BlobStore):
+            return super().file(path, size)
+        if is_final:
+            with contextlib.suppress(OSError):  # the store may be on another disk
+                return self._put(self._store, partial(SYSTEM.hard_link, path))
+        with path.open("rb") as source:
+            return self._put(self._store, partial(_copy_privately, source))
+
+    def data(self, data: bytes) -> Content:
+        """See `ContentPacker`."""
+        if len(data) <= SMALL_BYTES_MAX or not isinstance(self._store, BlobStore):
+            return super().data(data)
+        return self._put(self._store, partial(_copy_privately, io.BytesIO(data)))
+
+    def close(self) -> None:
+        """Remove the blobs, whether or not they have arrived. A retry packs its files again."""
+        for place in self._places:
+            with contextlib.suppress(OSError):
+                place.unlink()
+
+    def _put(self, store: BlobStore, write: Callable[[Path], None]) -> StoredContent:
+        def note_and_write(place: Path) -> None:
+            self._places.append(place)  # first, so that a full disk leaves no partial blob
+            write(place)
+
+        return stored_content(store.put_transient(note_and_write))
+
+
+def _copy_privately(source: BinaryIO, path: Path) -> None:
+    with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+        shutil.copyfileobj(source, file)
+
+
 def _create_bundle(path: Path) -> None:
     with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
         file.truncate(BUNDLE_BYTES)
@@ -122,6 +169,12 @@ def link_transient(content: Content, store: BlobSource, file: Path) -> bool:
     except OSError:
         return False
     return True
+
+
+def discard_transient(changes: Entries, store: BlobSource) -> None:
+    """Free the transient blobs of changes that will not be applied. Eviction takes any that cannot be removed now."""
+    with contextlib.suppress(OSError):
+        remove_transient(changes, store)
 
 
 def remove_transient(changes: Entries, store: BlobSource) -> None:

@@ -25,7 +25,7 @@ from meshwit.peer.cache.stores import list_stores, prune_cache
 from meshwit.peer.cache.upload_store import locate_uploads, name_uploads
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.journal import FolderJournal
-from meshwit.workspace.file_view import block_cache
+from meshwit.workspace.file_view.blocks import block_cache
 from tests.portability import IS_WINE
 
 

@@ -16,8 +16,8 @@ from meshwit.files import cache_budget
 from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import DAY_S, sum_sizes
 from meshwit.system.linux_disk_limits import list_free_bytes
-from meshwit.workspace.file_view import block_cache
-from meshwit.workspace.file_view.queries import BLOCK_BYTES
+from meshwit.workspace.file_view.blocks import block_cache
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from tests.portability import needs_linux
 
 QUOTA = 24_000_000

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from meshwit.workspace.file_view.block_holders import CALLER, BlockHolders
+from meshwit.workspace.file_view.blocks.block_holders import CALLER, BlockHolders
 from meshwit.workspace.file_view.queries import FileBlocks
 from meshwit.workspace.observations import FileStatus
 
@@ -21,7 +21,9 @@ def test_the_caller_sends_each_block_once_and_others_only_what_they_asked_for_ea
     random.Random(seed).shuffle(requests)
     holders, asked, sent = BlockHolders(), set(), Counter()
     for device, wanted in requests:
-        parts = [(source, run) for source, runs in holders.assign(device, [wanted], devices).items() for run in runs]
+        parts = [
+            (source, run) for source, runs in holders.assign(device, [wanted], lambda _: True).items() for run in runs
+        ]
         assert sorted(block for _, run in parts for block in run.blocks) == wanted.blocks
         for source, run in parts:
             assert run == run_of(run.blocks[0], run.blocks[-1] + 1)
@@ -33,8 +35,8 @@ def test_the_caller_sends_each_block_once_and_others_only_what_they_asked_for_ea
 
 def test_the_caller_supplies_other_versions_second_requests_and_devices_without_a_neighbour():
     holders = BlockHolders()
-    holders.assign("a", [run_of(0, 2)], "abc")
-    assert list(holders.assign("b", [run_of(0, 2, changed_ns=1)], "abc")) == [CALLER]
-    assert list(holders.assign("b", [run_of(0, 2)], "abc")) == ["a"]
-    assert list(holders.assign("b", [run_of(0, 2)], "abc")) == [CALLER]
-    assert list(holders.assign("c", [run_of(0, 2)], "c")) == [CALLER]
+    holders.assign("a", [run_of(0, 2)], lambda _: True)
+    assert list(holders.assign("b", [run_of(0, 2, changed_ns=1)], lambda _: True)) == [CALLER]
+    assert list(holders.assign("b", [run_of(0, 2)], lambda _: True)) == ["a"]
+    assert list(holders.assign("b", [run_of(0, 2)], lambda _: True)) == [CALLER]
+    assert list(holders.assign("c", [run_of(0, 2)], lambda device: device == "c")) == [CALLER]

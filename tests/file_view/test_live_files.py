@@ -153,6 +153,31 @@ def test_log_is_not_repeated_when_a_checkpoint_is_sent_again(desk, both):
     assert both.files()["out/state"] == b"\0"
 
 
+def list_large_blobs(*devices):
+    files = (file for device in devices for file in device.folder.rglob("blobs/??/*"))
+    return {file for file in files if file.stat().st_size > 500_000}
+
+
+@pytest.mark.parametrize("place", [AWAY, "--requires home"])
+def test_checkpoints_leave_no_blobs(desk, both, place):
+    before = list_large_blobs(*desk.devices)
+    both(f"meshwit exec {place} --no-repeat --live state 'for i in 1 2 3 4; do (pwd; seq ${{i}}00000) > state; done'")
+    both("(pwd; seq 400000) | cmp - state")  # the folder keeps the cases from sharing blobs
+    assert (both.folder / "state").stat().st_nlink == 1
+    assert list_large_blobs(*desk.devices) == before
+
+
+def test_output_of_a_discarded_attempt_leaves_no_blob_at_the_caller(desk, both):
+    before = list_large_blobs(desk.caller)
+    fill(desk, both, {"data": b"first\n"})
+    command = f"cat data; seq 400000 > data; echo read >> log; {WAIT}"
+    process = both.start(f"meshwit each {AWAY} --live log '{command}; : {{}}' ::: a")
+    await_content(both, process, "log", b"read\n")
+    (both.folder / "data").write_text("second\n")
+    assert release(both, process).stdout == "second\n"
+    assert list_large_blobs(desk.caller) == before
+
+
 def test_runs_on_both_devices_share_a_log(both):
     both("each --no-repeat --live log 'ls; echo {} >> log; sleep 1.2; echo {} >> log' ::: a b c d e f")
     assert sorted(both.files()["log"].decode().split()) == sorted("abcdef" * 2)

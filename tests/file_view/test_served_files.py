@@ -166,7 +166,7 @@ def test_a_package_is_offered_as_far_as_the_caller_has_loaded_it(tmp_path):
     assert advisor.suggest_package("den", os.fsencode(site / "used")) == (folders, [])
 
 
-def test_a_bundle_leaves_out_private_and_changed_files(tmp_path):
+def test_a_bulk_read_leaves_out_private_and_changed_files(tmp_path):
     for name in (names := (".netrc", "changed", "plain")):
         (tmp_path / name).write_text(name)
     runs = [ask_for(tmp_path / name).file for name in names]

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from meshwit.bench.fingerprint import cpu_model
-from meshwit.workspace.file_view.block_cache import BlockCache
+from meshwit.workspace.file_view.blocks.block_cache import BlockCache
 from tests.accounts import NO_RECALL
 from tests.file_view.user_hosts import desk_of
 from tests.mesh.devices import wait_for

@@ -25,7 +25,8 @@ from meshwit.peer.control.api import MeshView, PeerView
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
 from meshwit.requirements.expressions import Requirement, parse_requirement
 from meshwit.requirements.installed_programs import expand_program_names, undecided_conditions
-from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF, explain_copying
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 app = CommandLine()
 

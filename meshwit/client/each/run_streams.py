@@ -50,11 +50,11 @@ from meshwit.workspace.file_view.availability import (
     FILE_VIEW,
     OBSTACLE,
     CallerView,
-    explain_copying,
     require_live_paths,
     require_local_paths,
     require_view,
 )
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.folder_listing import Audience
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.system import SYSTEM
-from meshwit.workspace.file_view.block_cache import default_folder
+from meshwit.workspace.file_view.blocks.block_cache import default_folder
 
 
 @contextlib.contextmanager

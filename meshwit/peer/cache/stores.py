@@ -27,7 +27,7 @@ from meshwit.system import SYSTEM
 from meshwit.system.home import JOBS_FILE, PROMISED_FOLDER
 from meshwit.workspace import attempt_log
 from meshwit.workspace.commits import undo
-from meshwit.workspace.file_view import block_cache
+from meshwit.workspace.file_view.blocks import block_cache
 
 _log = logging.getLogger(__name__)
 

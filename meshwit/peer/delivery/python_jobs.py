@@ -38,7 +38,8 @@ from meshwit.workspace.ahead.folder_setup import FolderSetup
 from meshwit.workspace.ahead.manifest import load_manifest
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.entries import StoredContent
-from meshwit.workspace.file_view.availability import MAP_FILES, explain_copying
+from meshwit.workspace.file_view.availability import MAP_FILES
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 _sent_packages = lazy_module("meshwit.environments.sent_packages")
 

@@ -42,7 +42,8 @@ from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.package_versions import ControllerVersion
 from meshwit.peer.protocol.stream_needs import ItemLabel, StreamReport
 from meshwit.requirements.allowed_functions import PICKLE, PLAIN, SANDBOX, with_any_function
-from meshwit.workspace.file_view.availability import CallerView, explain_copying
+from meshwit.workspace.file_view.availability import CallerView
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 IN_FLIGHT_MAX: Final = 8192
 STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)

@@ -60,9 +60,10 @@ from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_
 from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 from meshwit.system.sandbox.policy import search_path
-from meshwit.workspace.file_view.availability import FILE_VIEW, UNGUARDED, UNGUARDED_NOTE, ViewAccess, explain_copying
+from meshwit.workspace.file_view.availability import FILE_VIEW, UNGUARDED, UNGUARDED_NOTE, ViewAccess
 from meshwit.workspace.file_view.call_protocol import ViewedPython
 from meshwit.workspace.file_view.credentials import find_missing_path
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.file_view.view_variables import select_own
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]

@@ -141,7 +141,9 @@ def _compare(path: bytes, condition: PathCondition, now: FileStatus | None) -> s
         return "has changed"
     if not condition.has_times:
         return ""
-    return _USED_TIME if condition.needs_times else _SAME_CONTENT if condition.digest else _OTHER_TIME
+    if condition.needs_times:
+        return _USED_TIME
+    return _SAME_CONTENT if condition.digest else _OTHER_TIME
 
 
 def _compare_output(condition: PathCondition, now: FileStatus | None) -> str:

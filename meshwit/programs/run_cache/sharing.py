@@ -42,7 +42,8 @@ def answer_query(query: CacheQuery, host: RunHost) -> RunReply:
     for file in () if query.blobs else run_store.list_files(query.scope):
         with contextlib.suppress(OSError):
             if file.name not in query.known and (size := file.stat().st_size) <= room:
-                found[f"{query.scope}/{file.parent.name}/{file.name}"], room = packer.file(file, size), room - size
+                found[f"{query.scope}/{file.parent.name}/{file.name}"] = packer.file(file, size)
+                room -= size
     changes = {name.encode(errors="replace"): PathEntry(EntryKind.FILE, content) for name, content in found.items()}
     return RunReply(device=host.name, changes=changes)
 

@@ -113,7 +113,7 @@ def _run_in_view(ranks: RankSet, view: ViewedCalls) -> tuple[int, int]:
         with open(ranks.log, "ab", buffering=0) as log:
             log.write(data)
 
-    with tempfile.TemporaryDirectory(dir=view.scratch, ignore_cleanup_errors=True) as temporary, view.live():
+    with tempfile.TemporaryDirectory(dir=view.scratch, ignore_cleanup_errors=True) as temporary, view.write_through():
         return _supervise(ranks._replace(variables=ranks.variables | {"TMPDIR": temporary}), Path.cwd(), write, None)
 
 

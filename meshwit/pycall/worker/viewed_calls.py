@@ -112,14 +112,14 @@ class ViewedCalls:
         return list(self._request("list-read")[1])
 
     @contextlib.contextmanager
-    def live(self) -> Iterator[None]:
+    def write_through(self) -> Iterator[None]:
         """Within the block, files reach the caller when they are closed, and the caller's changes show at once."""
         self._finish(has_raised=False, is_abandoned=False)
-        self._request("live", True)
+        self._request("write-through", True)
         try:
             yield
         finally:
-            self._request("live", False)
+            self._request("write-through", False)
 
     def _finish(self, *, has_raised: bool, is_abandoned: bool) -> None:
         if self._refusal:

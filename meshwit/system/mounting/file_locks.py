@@ -97,7 +97,9 @@ def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
 def _share(path: bytes, stack: contextlib.ExitStack, *, is_exclusive: bool, is_held: bool) -> None:
     with contextlib.ExitStack() as briefly:
         try:
-            (stack if is_held else briefly).callback(os.close, descriptor := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+            owner = stack if is_held else briefly
+            owner.callback(os.close, descriptor)
             fcntl.fcntl(descriptor, F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_RDLCK))
             fcntl.flock(descriptor, (fcntl.LOCK_EX if is_exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError as error:

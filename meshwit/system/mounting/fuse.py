@@ -268,7 +268,9 @@ class FuseConnection:
 
     def _initialize(self, _: int, body: memoryview) -> bytes:
         _, self.minor, read_ahead, offered = struct.unpack_from("<4I", body)
-        limits = 64, 48, _WRITE_BYTES_MAX, 1, _WRITE_BYTES_MAX // 4096, 0
+        background_requests_max, congested_from = 64, 48
+        time_unit_ns, pages_max, map_alignment = 1, _WRITE_BYTES_MAX // 4096, 0
+        limits = background_requests_max, congested_from, _WRITE_BYTES_MAX, time_unit_ns, pages_max, map_alignment
         self._files.buffers_writes &= self.minor >= _FLUSHES_MINOR
         wanted = _FEATURES | (_WRITEBACK_CACHE if self._files.buffers_writes else 0)
         return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & wanted, *limits)
@@ -315,7 +317,7 @@ class FuseConnection:
 
     def _make_link(self, folder: int, body: memoryview) -> bytes:
         name, target, _ = bytes(body).split(b"\0")
-        return self._pack_entry(self._files.make(folder, name, 0o120777, target))
+        return self._pack_entry(self._files.make(folder, name, stat.S_IFLNK | 0o777, target))
 
     def _link(self, folder: int, body: memoryview) -> bytes:
         return self._pack_entry(self._files.link(int.from_bytes(body[:8], "little"), folder, _name(body[8:])))

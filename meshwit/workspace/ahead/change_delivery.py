@@ -97,11 +97,14 @@ class FolderArrival:
             return
         self.state.add(change_set)
         # From here on, `_is_as_expected` compares with the state after this set.
-        staying, placed, owned = of_others | differing.intersection(change_set.updated), Entries(), []
+        staying = of_others | differing.intersection(change_set.updated)
+        placed, owned = Entries(), []
         for path, change in sorted(changes.items()):
             if self._make_way(path, change, logged, placed, must_stay=path in staying):
                 placed[self._locate(path)] = self._adapt(path, change, differing)
-                owned += [] if change.kind is EntryKind.APPENDED and path in of_others else [self._locate(path)]
+                # A file that the user has edited stays the user's, even after the job has appended to it.
+                if not (change.kind is EntryKind.APPENDED and path in of_others):
+                    owned.append(self._locate(path))
         _commit(self._destination, log.folder, placed, CompletionRecord([log.file], lambda: log.append(logged, owned)))
         for path in changes.keys() - differing:
             if changes[path].kind is EntryKind.APPENDED:

@@ -55,7 +55,7 @@ class RecordedRun(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def identity(self) -> tuple[bytes, int, int]:
         """A key that is equal if two leaders have made the same try, of which only one may count."""
-        return self.key, self.generation, self.tries * self.is_retried
+        return self.key, self.generation, self.tries if self.is_retried else 0
 
 
 class ChangeSet(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -43,8 +43,9 @@ class BorrowedRuns:
             elif path.startswith(b"/"):
                 self._outside = path
             elif change.kind is EntryKind.APPENDED:
-                self._appended_types.add(_find_type(path))
-                self._appended.update([path] if path in attempt.append_only else ())
+                self._appended_types.add(find_file_type(path))
+                if path in attempt.append_only:
+                    self._appended.add(path)
 
     def take_unreturned(self) -> bytes:
         """Return a setting or a temporary file that the members' runs change, but only once."""
@@ -84,10 +85,13 @@ class BorrowedRuns:
         for path, change in attempt.changes.items():
             # The comparison lets a new file pass for an append. With an existing one, that would cut off its beginning.
             replaces = change.kind is EntryKind.FILE and attempt.seen.get(path, ABSENT_ENTRY).size
-            if path not in dropped and (path not in judged or (replaces and _find_type(path) in self._appended_types)):
+            if path not in dropped and (
+                path not in judged or (replaces and find_file_type(path) in self._appended_types)
+            ):
                 return path
         return b""
 
 
-def _find_type(path: bytes) -> bytes:
+def find_file_type(path: bytes) -> bytes:
+    """Return the extension of a path without its digits, so that numbered files have one type."""
     return posixpath.splitext(path)[1].translate(None, b"0123456789")

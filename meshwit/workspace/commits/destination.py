@@ -356,5 +356,6 @@ def _exclude_lock_holders(attempt: Attempt) -> contextlib.ExitStack:
 
 def _size_of(file: Path) -> int:
     """Return the size to which a reversal cuts a record file: -1 removes it, and a pipe or device is never cut."""
-    status = status_of(file)
-    return -1 if status is None else status.st_size if stat.S_ISREG(status.st_mode) else 2**62
+    if (status := status_of(file)) is None:
+        return -1
+    return status.st_size if stat.S_ISREG(status.st_mode) else 2**62

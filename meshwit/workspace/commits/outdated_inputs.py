@@ -80,7 +80,10 @@ def check_inputs(attempt: Attempt, job_changes: JobChanges) -> OutdatedInputs:
             continue
         is_only_read = used not in written and cause not in above
         is_harmless = kind is PathKind.SOFTWARE or (not may_have_locked and _is_later_edit(attempt, observed, cause))
-        (edits if is_only_read and is_harmless and cause not in of_tasks else conflicts)[used] = None
+        if is_only_read and is_harmless and cause not in of_tasks:
+            edits[used] = None
+        else:
+            conflicts[used] = None
     if IS_DEBUGGING:
         log_debug("outdated: %s; changed by the job: %s; conflicts: %s", found, of_tasks, list(conflicts))
     return OutdatedInputs(list(conflicts), list(edits))
@@ -105,7 +108,8 @@ def _is_later_edit(attempt: Attempt, observed: TaskObservations, path: bytes) ->
         return False
     path = observed.lengthen(path)
     # The nearest folder that is left has the time of a deletion.
-    now = next(filter(None, map(find_version, (path, *reversed(list(parents(path))), b"/"))))
+    upwards = path, *reversed(list(parents(path))), b"/"
+    now = next(filter(None, map(find_version, upwards)))
     has_other_names = stat.S_ISREG(now.mode) and now.names > 1  # a task may have changed it through one of those
     return now.changed_ns > attempt.accepts_edits_after_ns and not has_other_names
 

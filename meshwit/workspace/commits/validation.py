@@ -169,7 +169,7 @@ class CurrentPath(NamedTuple):
         has_result: the file already has the content that the attempt produced.
         has_other_names: it has hard links.
         is_from_job: a concurrent task of the job wrote it.
-        is_being_written: the attempt wrote to it, and another process has it open for writing, as with a live log.
+        is_being_written: the attempt wrote to it, and another process has it open for writing, as with a log.
         may_differ: a change to it does not discard an attempt that only read it.
     """
 
@@ -475,9 +475,8 @@ class _Validation:
     def _is_respelled(self, path: bytes) -> bool:
         """True if the path exists only as another spelling of one that the attempt removed."""
         other = self._attempt.changes.get(self._current[path].listed_as)
-        return (
-            other is not None and other.kind is EntryKind.ABSENT and self._attempt.can_repeat
-        )  # else the deletion may be dropped
+        is_removed = other is not None and other.kind is EntryKind.ABSENT
+        return is_removed and self._attempt.can_repeat  # otherwise the deletion may be dropped
 
     def _seen_entry(self, path: bytes) -> PathEntry:
         return ABSENT_ENTRY if self._is_respelled(path) else self._attempt.seen.get(path, ABSENT_ENTRY)

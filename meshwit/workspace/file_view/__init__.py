@@ -5,14 +5,15 @@ Theory of operation. A task's root folder is a FUSE mount, which `mounted_view` 
 1. `filesystem` gives it the meaning and the permissions that it would have on the caller's disk.
 2. `write_layer` lays the task's own changes over the caller's tree. `read_tracking` notes each use of that tree.
 3. A `FileSource` supplies the tree: `caller_files` on the caller's device, and `remote_files` elsewhere. That one sends
-   `queries` through both peers to `exports`, and finds the contents in the `block_cache`.
+   `queries` through both peers to `exports`, and finds the contents among the cached `blocks`.
 
 When the task ends, `layer_changes` turns the layer into entries. They go to `workspace.commits` with the observations.
+`view_or_copy` decides which devices use a view, and `task_recall` when a task that waits for files is given back.
 
 Invariants:
 
 - Only a commit changes the caller's files. So an attempt can be dropped at any time, and leaves nothing but the files
-  that the user has declared live. A training is the exception: its view commits each file as soon as it is closed.
+  that the user has declared live. A training is the exception: its view *writes through*, committing each closed file.
 - Each version of a file has its own inode and its own blocks. Neither the kernel's pages nor the block cache can
   therefore be stale; only the mapping from a name to a version can.
 - The kernel's names for data expire between tasks, so each task looks up all that it uses, and is observed. Names of

@@ -89,17 +89,6 @@ def view_capabilities() -> dict[str, object]:
     return portable | {FILE_VIEW: not obstacle} | {name: reason for name, reason in reasons.items() if reason}
 
 
-def explain_copying(capabilities: Mapping[str, object], arch: object) -> str:
-    """Why an owner's device uses copies for a Linux caller of this architecture; empty if it uses a view."""
-    if capabilities.get("os", "linux") != "linux":
-        return "views need Linux"
-    if FILE_VIEW not in capabilities:
-        return "its meshwit is older"
-    if capabilities[FILE_VIEW] is not True:
-        return str(capabilities.get(OBSTACLE, "it cannot mount a view"))
-    return "" if capabilities.get("arch") == arch else f"its processor is {capabilities.get('arch')}"
-
-
 def require_view(arch: str) -> str:
     """Return the requirement that selects the devices with a view for a caller of this architecture."""
     return f"mine and {FILE_VIEW} and arch == {arch!r}"

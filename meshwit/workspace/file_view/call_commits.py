@@ -76,12 +76,12 @@ class CallCommits:
             # This can take `LOCK_S`, so it comes before the lock that all commits of the stream need.
             obstacle = _take_locks(query, kinds, stack) if query.changes else ""
             stack.enter_context(self._lock)
-            observed = observe_now(self._folder, query.changes) if query.is_live else query.observations
+            observed = observe_now(self._folder, query.changes) if query.is_interim else query.observations
             attempt = Attempt.in_view(query.changes, observed)
             attempt = attempt._replace(
                 replaceable=query.changes,
-                keeps_conflicts=query.is_live,
-                kinds=None if query.is_live else kinds,  # the ranks of a training wait for each other's files
+                keeps_conflicts=query.is_interim,
+                kinds=None if query.is_interim else kinds,  # the ranks of a training wait for each other's files
                 accepts_edits_after_ns=began_ns if accepts_edits else None,
             )
             outcome: AppliedAttempt | Discard

@@ -5,7 +5,7 @@ becomes the launcher, and then the worker process. A child stays outside, to ser
 to obey `pycall.worker.viewed_calls`:
 
     ("begin", folder, job)                              -> ("begun",)
-    ("live", whether)                                   -> ("switched",)
+    ("write-through", whether)                          -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
     ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault or None, CallStamps)
@@ -104,8 +104,8 @@ class _CallServer:
                 except ViewFaultError as error:
                     self.view.fail(error.fault)
                 return ("begun",)
-            case ("live", bool(is_live)):
-                self.view.set_live(is_live=is_live)
+            case ("write-through", bool(writes_through)):
+                self.view.set_write_through(writes_through=writes_through)
                 return ("switched",)
             case ("report", bytes(line)):
                 self._report(line)
@@ -166,7 +166,7 @@ class _CallServer:
 
     def _publish(self, collect: Callable[[ContentPacker], Entries]) -> None:
         if changes := collect(ContentPacker(self._store)):
-            self._link.ask(CommitChanges(changes, TaskObservations(), self._worker, is_live=True))
+            self._link.ask(CommitChanges(changes, TaskObservations(), self._worker, is_interim=True))
 
 
 def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:

@@ -23,10 +23,10 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.device_paths import KERNEL_FOLDERS, SHARED_MEMORY
 from meshwit.system.network_mounts import read_current_status
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from meshwit.workspace.file_view.caller_files import CallerFiles, describe_change
 from meshwit.workspace.file_view.credentials import list_stores, match_other_store
 from meshwit.workspace.file_view.queries import (
-    BLOCK_BYTES,
     PRIVATE_LINK,
     ExaminePaths,
     FileBlocks,
@@ -92,9 +92,12 @@ class ExportedFiles:
             if len(statuses) > ADDED_ENTRIES_MAX:
                 break
             with contextlib.suppress(OSError, ViewFaultError):
-                names = self._list(ListNames(folder)).names
-                examined = self._examine(ExaminePaths([], folder, ADDED_ENTRIES_MAX // 10))
-                if names is not None and examined.is_complete:
+                self._check(folder, is_folder=True)
+                names = self._files.names(folder)
+                if len(names.types) > ADDED_ENTRIES_MAX // 10:
+                    continue
+                examined = self._examine_entries([join_path(folder, name) for name in names.split()])
+                if examined.is_complete:
                     statuses |= examined.statuses
                     listed[folder] = names
         return msgspec.structs.replace(answer, statuses=statuses | answer.statuses, folders=listed)
@@ -106,7 +109,7 @@ class ExportedFiles:
         if match_other_store(path):
             return True
         relative = os.fsdecode(path.removeprefix(self._inside))
-        return path.startswith(self._inside) and self._is_ignored(relative + "/" * is_folder)
+        return path.startswith(self._inside) and self._is_ignored(f"{relative}/" if is_folder else relative)
 
     def describe(self, path: bytes) -> FileStatus | None:
         """The status of a regular file that may be served, or else None."""
@@ -131,10 +134,15 @@ class ExportedFiles:
             return ViewAnswer(statuses=statuses)
         if len(entries) > limit:
             return ViewAnswer(statuses=statuses)
+        examined = self._examine_entries(entries)
+        return msgspec.structs.replace(examined, statuses=examined.statuses | statuses)
+
+    def _examine_entries(self, entries: list[bytes]) -> ViewAnswer:
+        """Return the statuses of all entries of a folder, and whether any other name there is absent."""
         listed = {path: self._status(path) for path in entries}
         # On a disk that ignores case, a name that is not listed may still exist.
         other = next((name for path in entries if (name := _respell(path)) not in listed), b"")
-        return ViewAnswer(statuses=listed | statuses, is_complete=not (other and os.path.lexists(other)))
+        return ViewAnswer(statuses=listed, is_complete=not (other and os.path.lexists(other)))
 
     def _status(self, path: bytes) -> FileStatus | int | None:
         if (

@@ -25,9 +25,10 @@ from meshwit.system.mounting.fuse import (
     OpenedFile,
     pack_names,
 )
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, describe_memory_use
-from meshwit.workspace.file_view.queries import BLOCK_BYTES, ViewFaultError, count_blocks, join_path
+from meshwit.workspace.file_view.queries import ViewFaultError, join_path
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,
@@ -105,9 +106,9 @@ class ViewFilesystem:
         # The overlay on /dev/shm asks here for each name that it lacks; see `private_memory`.
         if parent.origin == MEMORY_PROBE:
             path = join_path(SHARED_MEMORY, name)
-            raise (
-                describe_memory_use(path) if self.guards_memory and record.find_status(path) else refuse(errno.ENOENT)
-            )
+            if self.guards_memory and record.find_status(path):
+                raise describe_memory_use(path)
+            raise refuse(errno.ENOENT)
         is_callers = bool(parent.origin) and name not in parent.children
         path = join_path(self._layer.locate(parent), name)
         if name not in parent.children and not parent.is_software:
@@ -121,7 +122,7 @@ class ViewFilesystem:
             raise refuse(errno.ENOENT)
         # Nothing listens behind a view's sockets, and opening a pipe would block. No request would show either.
         is_special = is_callers and stat.S_IFMT(node.mode) not in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
-        is_harmless = record.is_live or node.status is None or record.has_listed_whole(parent.origin)
+        is_harmless = record.writes_through or node.status is None or record.has_listed_whole(parent.origin)
         if is_special and (stat.S_ISFIFO(node.mode) or not is_harmless):
             raise ViewFaultError(ViewFaultKind.UNSUPPORTED, f"used the special file {display_path(path)}")
         return self._enter(parent, name, node)
@@ -133,7 +134,7 @@ class ViewFilesystem:
         self._nodes[node.number] = node
         if (node.is_software and name not in folder.children) or node.origin in self._layer.rules.mount_points:
             self.entry_s = None
-        elif node.is_mounted or self._layer.record.is_live:
+        elif node.is_mounted or self._layer.record.writes_through:
             self.entry_s = ENTRY_S if node.is_folder else 0
         else:
             self.entry_s = ENTRY_S
@@ -211,7 +212,7 @@ class ViewFilesystem:
         if folder.mode & stat.S_ISVTX and not (self._rights(node) | self._rights(folder)) & IS_OWN:
             raise refuse(errno.EPERM)
         # A name that a task makes and removes again leaves no change, but may have served as a lock.
-        if folder.origin and not node.origin and not self._layer.record.is_live:
+        if folder.origin and not node.origin and not self._layer.record.writes_through:
             self._layer.record.transient.append(join_path(folder.origin, name))
         self._layer.delete(folder, name, node)
 
@@ -242,7 +243,7 @@ class ViewFilesystem:
             node.content.make_whole(self._layer.source)
         self._layer.detach(parent, name, node)
         self._layer.attach(new_parent, new_name, node)
-        if not self._layer.record.is_live:
+        if not self._layer.record.writes_through:
             # The kernel moves its cached name without a lookup, and that name must expire with the others.
             self.cached_names[new_parent, new_name] = node
         self._on_complete(None)
@@ -272,7 +273,10 @@ class ViewFilesystem:
         status = node.status
         if status is None or node.content:
             inode = status.inode if status else _NEW_INODES + node.number
-            names, blocks, changed_ns = node.links + node.is_folder, -(-node.size // 4096) * 8, node.modified_ns
+            names = node.links + 1 if node.is_folder else node.links
+            pages = -(-node.size // 4096)
+            blocks = pages * 8  # `stat` counts in units of 512 bytes
+            changed_ns = node.modified_ns
         else:  # all disks appear as one, so their inode numbers must not meet
             inode, blocks, changed_ns = status.inode, status.blocks, status.changed_ns
             # Tools such as `find` infer the number of subfolders from this count. 1 means that it is unknown.
@@ -388,7 +392,8 @@ class ViewFilesystem:
         node = self._make(parent, name, mode)
         if flags & os.O_EXCL:
             self._depend_on_absence(parent, name)
-        return self._enter(parent, name, node), self._add_handle(node, flags | (flags & os.O_EXCL and os.O_TRUNC))
+            flags |= os.O_TRUNC  # the file is known to be new, so its writes are not appends to be merged
+        return self._enter(parent, name, node), self._add_handle(node, flags)
 
     def open(self, node: int, flags: int) -> OpenedFile:
         """See `FuseFilesystem`."""
@@ -469,7 +474,7 @@ class ViewFilesystem:
             self._resize(node, 0)
         elif access != os.O_WRONLY:
             self._layer.depend(node, Dependence.CONTENT)
-            if node.origin and not self._layer.record.is_live:
+            if node.origin and not self._layer.record.writes_through:
                 self.opened[node] = None
         elif appends and not node.size and self._layer.may_exist_at_caller(node):
             self._layer.record.note_append_to_empty(self._layer.locate(node), node.status, self.thread)

@@ -145,9 +145,10 @@ def pack_range(layer: WriteLayer, packer: ContentPacker, content: PrivateContent
         return packer.data(content.read(layer.source, start, stop - start))
     tail = content.file.with_suffix(".tail")
     try:
+        tail.touch(0o600)  # it may become the blob itself
         with tail.open("wb") as file:
             for offset in range(start, stop, _CHUNK_BYTES):
                 file.write(content.read(layer.source, offset, min(_CHUNK_BYTES, stop - offset)))
-        return packer.file(tail, stop - start)
+        return packer.file(tail, stop - start, is_final=True)
     finally:
         tail.unlink(missing_ok=True)

@@ -113,7 +113,7 @@ class MountedView:
     Args:
         launcher: it is closed with the view.
         folder: the working directory of the first task.
-        publish: makes the view live, and applies changes as soon as they are complete. Raises ViewFaultError.
+        publish: applies each complete change while the view writes through, for a training. Raises ViewFaultError.
 
     Attributes:
         private: a folder for the files of tasks.
@@ -143,7 +143,7 @@ class MountedView:
         self._importers: set[tuple[int, bytes]] = set()
         self._job: object = None
         self._refreshed_at = time.monotonic()
-        self._is_live = self.intercepts_calls = False
+        self._writes_through = self.intercepts_calls = False
         self.live: LivePublisher | None = None
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
@@ -211,7 +211,8 @@ class MountedView:
 
     def _resolve(self, path: bytes) -> bytes:
         """Follow the caller's links in the parents of a mount point."""
-        resolved, (*waiting, last), links = b"/", path.strip(b"/").split(b"/"), 0
+        *waiting, last = path.strip(b"/").split(b"/")
+        resolved, links = b"/", 0
         while waiting:
             following = os.path.normpath(os.path.join(resolved, waiting.pop(0)))
             status = None
@@ -273,16 +274,18 @@ class MountedView:
                 self._stack.callback(self._memory.close)
                 self._files.guards_memory = True
 
-    def set_live(self, *, is_live: bool) -> None:
-        """Start or stop to `publish`, between two tasks."""
+    def set_write_through(self, *, writes_through: bool) -> None:
+        """Switch between two tasks whether changes go to `publish` at once, instead of staying private."""
         with self._lock:
-            self._is_live = self._layer.record.is_live = is_live
+            self._writes_through = self._layer.record.writes_through = writes_through
 
     # --- tasks -----------------------------------------------------------------------------------------------------
 
     def _start_record(self, folder: bytes) -> TaskRecord:
         self._source.begin_task()
-        record = TaskRecord(self._source, folder, self._importers, lambda: self.on_use(), is_live=self._is_live)
+        record = TaskRecord(
+            self._source, folder, self._importers, lambda: self.on_use(), writes_through=self._writes_through
+        )
         record.begin(folder, self._roots)
         return record
 
@@ -454,7 +457,7 @@ class MountedView:
 
     def _note_completion(self, closed: ViewNode | None) -> None:
         """Commit the finished changes of a training, whose ranks wait for each other's files."""
-        if self._is_live and self._publish is not None:
+        if self._writes_through and self._publish is not None:
             unfinished = {node for node, is_written in self._files.list_open() if is_written and node is not closed}
             self._publish(lambda packer: collect_changes(self._layer, packer, unfinished))
             self._layer.reset(has_processes=True)

@@ -15,7 +15,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.system.linux_constants import SEEK_HOLE
 from meshwit.workspace.file_view.caller_files import FileSource, describe_change
 from meshwit.workspace.file_view.queries import ViewFaultError
-from meshwit.workspace.observations import IS_OWN, FileStatus, ViewFaultKind
+from meshwit.workspace.observations import IS_OWN, MAY_ENTER, MAY_READ, MAY_WRITE, FileStatus, ViewFaultKind
 
 _CHUNK_BYTES: Final = 1 << 20
 
@@ -93,7 +93,8 @@ class ViewNode:
         if self.status is not None and self.status.mode == self.mode:
             return self.status.rights
         if is_root:
-            return IS_OWN | 6 | (self.is_folder or bool(self.mode & 0o111))
+            may_enter = self.is_folder or self.mode & 0o111
+            return IS_OWN | MAY_READ | MAY_WRITE | (MAY_ENTER if may_enter else 0)
         return IS_OWN | self.mode >> 6 & 7
 
 

@@ -21,8 +21,9 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.shared_libraries import AROUND_BYTES, list_loaded_parts
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.exports import ExportedFiles
-from meshwit.workspace.file_view.queries import BLOCK_BYTES, FileBlocks, count_blocks, join_path
+from meshwit.workspace.file_view.queries import FileBlocks, join_path
 from meshwit.workspace.paths import CACHE_FOLDER, is_code, is_shared_library
 
 SIBLINGS_AFTER: Final = 3

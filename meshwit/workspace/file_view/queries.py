@@ -10,8 +10,6 @@ from meshwit.workspace.entries import Entries
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import PathRoots
 
-BLOCK_BYTES: Final = 128 * 1024
-"""The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses."""
 PRIVATE_LINK: Final = -1
 """Stands in `ViewAnswer.statuses` in place of an errno, for a path whose status is withheld."""
 
@@ -127,10 +125,11 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
         has_raised: then it counts only if the caller's device cannot repeat it.
         locked: the files that it has locked through Python.
         patched: see `TaskOutcome`. Native code may have locked those.
-        is_live: the changes are those of a running task, and are not validated. They belong to a training, unless
+        is_interim: the changes are those of a running task, and are not validated. They belong to a training, unless
             the observations name live paths.
         possible_lock: a name that it has made and removed again, if any.
         seconds: how long ago the call began; 0 if it may have read older versions than it would have found then.
+        append_id: see `LiveCommits.commit`.
     """
 
     changes: Entries
@@ -139,9 +138,10 @@ class CommitChanges(msgspec.Struct, frozen=True, tag=6):
     has_raised: bool = False
     locked: list[bytes] = []
     patched: list[bytes] = []
-    is_live: bool = False
+    is_interim: bool = msgspec.field(default=False, name="is_live")  # as earlier releases call it
     possible_lock: bytes = b""
     seconds: float = 0.0
+    append_id: bytes = b""
 
 
 class NeedBlobs(msgspec.Struct, frozen=True, tag=7):
@@ -161,8 +161,8 @@ class CheckPort(msgspec.Struct, frozen=True, tag=8):
     listener: int
 
 
-class ReadBundle(msgspec.Struct, frozen=True, tag=9):
-    """Asks for runs of consecutive blocks, as far as they can be read; see `ViewAnswer.has_bundles`.
+class ReadInBulk(msgspec.Struct, frozen=True, tag=9):
+    """Asks for runs of consecutive blocks, as far as they can be read; see `ViewAnswer.has_bulk_reads`.
 
     Attributes:
         avoided: the devices to which the leader should not refer.
@@ -184,7 +184,7 @@ ViewQuery: TypeAlias = (
     | CommitChanges
     | NeedBlobs
     | CheckPort
-    | ReadBundle
+    | ReadInBulk
 )
 
 
@@ -198,8 +198,8 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
         suggested: blocks that this device will probably need.
         is_home_idle: the caller's device could start a task of the job at once.
         was_queued: it had to wait behind blocks that were on their way to this device.
-        has_bundles: the leader answers `ReadBundle`, which earlier releases do not know.
-        contents, referrals: the runs of a bundle with their bytes, and the other runs by the device that holds them.
+        has_bulk_reads: the leader answers `ReadInBulk`, which earlier releases do not know.
+        contents, referrals: the runs of a bulk read with their bytes, and the other runs by the device that holds them.
         is_compressed: each of the `contents` is a Zstandard frame.
         folders: further folders of software, all of whose entries are among the `statuses`.
     """
@@ -214,7 +214,7 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     suggested: list[FileBlocks] = []
     is_home_idle: bool = False
     was_queued: bool = False
-    has_bundles: bool = False
+    has_bulk_reads: bool = False
     contents: list[tuple[FileBlocks, bytes]] = []
     is_compressed: bool = False
     referrals: dict[str, list[FileBlocks]] = {}
@@ -224,11 +224,6 @@ class ViewAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
 def describe_failure(detail: str) -> ViewAnswer:
     """Return the answer for a query that could not be served. The detail completes "it ..."."""
     return ViewAnswer(fault=ViewFault(ViewFaultKind.SERVING, detail))
-
-
-def count_blocks(size: int) -> int:
-    """The number of blocks that hold this many bytes."""
-    return -(-size // BLOCK_BYTES)
 
 
 def join_path(folder: bytes, name: bytes) -> bytes:

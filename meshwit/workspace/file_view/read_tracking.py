@@ -52,7 +52,7 @@ class TaskRecord:
     Args:
         on_use: called when the task first needs validation.
         importers: the processes and folders whose first listing has been seen.
-        is_live: record nothing, and show every file as it is at the moment.
+        writes_through: the task is a training, so nothing is recorded, and each file is shown as it is at the moment.
 
     Attributes:
         began_ns: by this device's clock.
@@ -69,9 +69,9 @@ class TaskRecord:
         importers: set[tuple[int, bytes]],
         on_use: Callable[[], None],
         *,
-        is_live: bool = False,
+        writes_through: bool = False,
     ) -> None:
-        self.observed, self.is_live, self.began_ns = TaskObservations(folder), is_live, time.time_ns()
+        self.observed, self.writes_through, self.began_ns = TaskObservations(folder), writes_through, time.time_ns()
         self._source, self._importers, self._on_use = source, importers, on_use
         self.patched: set[bytes] = set()
         self.still_open: set[bytes] = set()
@@ -94,7 +94,7 @@ class TaskRecord:
 
     def classify(self, path: bytes) -> PathKind:
         """Return the kind of a path, as far as a view can tell. Raises as `FileSource.status`."""
-        if self.roots is None or self.is_live:
+        if self.roots is None or self.writes_through:
             return PathKind.DATA
         self._kinds = self._kinds or PathKinds(self.observed.folder, self.roots, exists=self._exists)
         return self._kinds.classify(path)
@@ -119,7 +119,7 @@ class TaskRecord:
 
     def find_status(self, path: bytes) -> FileStatus | None:
         """The status of a path, as the task is shown it. Raises as `FileSource.status`."""
-        if self.is_live:
+        if self.writes_through:
             return self._source.status(path, is_fresh=True)
         if path not in self._shown:
             self._on_use()
@@ -142,7 +142,7 @@ class TaskRecord:
     def count_lookup(self, path: bytes) -> None:
         """Note a lookup of the kernel. One precedes the creation of a file, so a second one is a test for it."""
         count = self._lookups[path] = self._lookups[path] + 1
-        if self.is_live or (seen := self.observed.paths.get(path)) is None:
+        if self.writes_through or (seen := self.observed.paths.get(path)) is None:
             return
         if seen.status is None:
             seen.dependence = max(seen.dependence, Dependence.STATUS)
@@ -191,7 +191,7 @@ class TaskRecord:
     def depend(self, path: bytes, status: FileStatus | None, dependence: Dependence) -> None:
         """Note a use of a path, which may have been looked up before the task began."""
         self._on_use()
-        if not self.is_live:
+        if not self.writes_through:
             seen = self.observed.paths.get(path) or self._observe(path, status)
             seen.dependence = max(seen.dependence, dependence)
             if dependence is Dependence.CONTENT and status and not is_same_version(seen.status, status):
@@ -200,8 +200,8 @@ class TaskRecord:
     def list_names(self, path: bytes, thread: int | None) -> FolderNames:
         """List a folder for a thread; for None, to remove or move it. Raises as `FileSource.names`."""
         self._on_use()
-        names = self._source.names(path, is_fresh=self.is_live)
-        if not self.is_live:
+        names = self._source.names(path, is_fresh=self.writes_through)
+        if not self.writes_through:
             # A listing begins with the weakest use. Its names are sent to the caller only if a stronger one follows.
             if path not in self.observed.listings:
                 self.observed.listings[path] = ObservedListing(ListingUse.IMPORT, b"", names.changed_ns)

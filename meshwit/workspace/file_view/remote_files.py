@@ -7,7 +7,6 @@ tasks keep using, and a folder in which it looks up many names is fetched whole.
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 import socket
 import sys
@@ -26,10 +25,10 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.availability import ViewAccess
-from meshwit.workspace.file_view.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.exports import ENTRIES_MAX
 from meshwit.workspace.file_view.queries import (
-    BLOCK_BYTES,
     PRIVATE_LINK,
     CommitChanges,
     ExaminePaths,
@@ -40,9 +39,9 @@ from meshwit.workspace.file_view.queries import (
     ViewAnswer,
     ViewFaultError,
     ViewQuery,
-    count_blocks,
     join_path,
 )
+from meshwit.workspace.file_view.task_recall import StallMeter
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import FileStatus, TaskObservations, ViewFaultKind
 from meshwit.workspace.paths import display_path, is_shared_library
@@ -53,12 +52,6 @@ ENTRIES_PER_MISS: Final = 500
 """About as many statuses can be sent in the time of one round trip."""
 AHEAD_BLOCKS_MAX: Final = 64
 NAMES_CURRENT_S: Final = 1.0
-STALL_S: Final = 0.2
-"""A task that has waited for files this long, and for most of its time, is given back to an idle caller."""
-STALL_S_MAX: Final = 30.0
-DISTANT_S: Final = 0.005
-"""Lookups count as waiting only if even the fastest has taken longer, or if they queued behind blocks. Otherwise a busy
-device has delayed them."""
 _KNOWN_MAX: Final = 200_000
 _STREAMS_MAX: Final = 1000
 
@@ -111,9 +104,9 @@ class PeerLink:
             raise OSError(answer.error, os.strerror(answer.error))
         return answer
 
-    def send_live(self, paths: LivePaths, process: int, changes: Entries) -> None:
+    def send_live(self, paths: LivePaths, process: int, changes: Entries, append_id: bytes) -> None:
         """Have the caller's device apply live files of the task that a worker process is running."""
-        self.ask(CommitChanges(changes, TaskObservations(live=paths), process, is_live=True))
+        self.ask(CommitChanges(changes, TaskObservations(live=paths), process, is_interim=True, append_id=append_id))
 
     def _connect(self) -> tuple[socket.socket, BinaryIO]:
         if self._ends is None:
@@ -134,7 +127,7 @@ class RemoteFiles:
     Attributes:
         link: that of the current step.
         may_give_back: the caller's device can repeat the current task.
-        stalled_s: how long that has waited for files.
+        stalls: measures how long that has waited for files.
         fetched_bytes: how much that has requested, beyond what the device had.
     """
 
@@ -151,9 +144,8 @@ class RemoteFiles:
         self._names: dict[bytes, tuple[FolderNames, float]] = {}
         self._streams: dict[str, tuple[int, int, int]] = {}
         self._read_whole: set[tuple[bytes, bytes]] = set()
-        self._began, self.stalled_s = 0.0, 0.0
+        self._began, self.stalls = 0.0, StallMeter()
         self.fetched_bytes = 0
-        self._fastest_lookup_s = math.inf
         self._name_version = lru_cache(256)(name_version)
 
     def begin_job(self) -> None:
@@ -167,7 +159,8 @@ class RemoteFiles:
         if self._used:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
             self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
-        self._used, self._began, self.stalled_s = set(), 0.0, 0.0
+        self._used, self._began = set(), 0.0
+        self.stalls.begin_task()
         self.fetched_bytes = 0
         self._clear()
 
@@ -256,7 +249,8 @@ class RemoteFiles:
             raise ViewFaultError(ViewFaultKind.SERVING, "found the cache of its device too small")
         if ahead:
             self.link.send(NeedBlocks(FileBlocks(path, status, ahead), 0))
-        return b"".join(filter(None, blocks.values()))[offset - first * BLOCK_BYTES :][:size]
+        start = offset - first * BLOCK_BYTES
+        return b"".join(filter(None, blocks.values()))[start : start + size]
 
     def _plan_ahead(self, path: bytes, version: str, first: int, stop: int, end: int) -> list[int]:
         """Stay ahead of a sequential reader by as much as it has read, in a few large steps.
@@ -289,12 +283,9 @@ class RemoteFiles:
         if IS_DEBUGGING:
             wanted = query.paths[0] if isinstance(query, ExaminePaths) else (query.file.path, query.file.blocks[0])
             log_debug("waited %.3f s for %s of %r", now - began, type(query).__name__, wanted)
-        if isinstance(query, ExaminePaths):
-            self._fastest_lookup_s = min(self._fastest_lookup_s, now - began)
-            if self._fastest_lookup_s < DISTANT_S and not answer.was_queued:
-                return answer
-        self.stalled_s += now - began
-        is_stalled = max(STALL_S, (now - self._began) / 2) < self.stalled_s < STALL_S_MAX
+        is_stalled = self.stalls.add_wait(
+            now - began, now - self._began, is_lookup=isinstance(query, ExaminePaths), was_queued=answer.was_queued
+        )
         may_return = is_stalled and self.may_give_back and self.link.is_home_idle
         if may_return and self.link.ask(ExaminePaths([], reserves_slot=True)).is_home_idle:
             self.may_give_back = False  # its other threads must not reserve further slots

@@ -180,7 +180,8 @@ class WriteLayer:
         return names
 
     def _list_software(self, folder: ViewNode) -> FolderNames:
-        known, (_, status) = self._software_names.get(folder.origin), self.software_paths.get(folder.origin, (0, None))
+        known = self._software_names.get(folder.origin)
+        _, status = self.software_paths.get(folder.origin, (None, None))
         if not (known and status and known.changed_ns == status.changed_ns):
             known = self._software_names[folder.origin] = self.source.names(folder.origin)
         return known
@@ -201,7 +202,7 @@ class WriteLayer:
             return
         if node.origin and node.status is not None:
             self.record.depend(node.origin, node.status, dependence)
-        elif self.held.get(node.origin) is node and dependence is Dependence.CONTENT and not self.record.is_live:
+        elif self.held.get(node.origin) is node and dependence is Dependence.CONTENT and not self.record.writes_through:
             raise describe_change(node.origin)  # it lacks what others have appended
         elif content and not node.origin and self.may_exist_at_caller(node):
             self.record.depend(self.locate(node), None, dependence)

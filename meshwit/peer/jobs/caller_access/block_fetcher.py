@@ -1,7 +1,7 @@
 """Fills this device's block cache for its views, and shares that cache with the owner's other devices. Shell.
 
-Blocks are requested from the leader in bundles. It sends some, and names neighbours for the rest; see `block_holders`.
-A bundle may come back incomplete for any reason. Only if a task still lacks a block afterwards is the leader asked for
+Blocks are requested from the leader in bulk. It sends some, and names neighbours for the rest; see `block_holders`.
+An answer may come back incomplete for any reason. Only if a task still lacks a block afterwards is the leader asked for
 that block alone, and that answer carries the error for the task. Leaders of earlier releases know only this last way.
 """
 
@@ -18,13 +18,13 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
-from meshwit.workspace.file_view.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.blocks.block_cache import BlockCache, name_version
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from meshwit.workspace.file_view.queries import (
-    BLOCK_BYTES,
     FileBlocks,
     NeedBlocks,
     ReadBlocks,
-    ReadBundle,
+    ReadInBulk,
     ViewAnswer,
     ViewQuery,
     describe_failure,
@@ -34,13 +34,13 @@ from meshwit.workspace.observations import ViewFaultKind
 _zstandard = lazy_module("zstandard")
 
 RUN_BLOCKS_MAX: Final = 8
-BUNDLES_IN_TRANSIT: Final = 3
+BULK_READS_IN_TRANSIT: Final = 3
 """One is read, one is sent and one is stored. More would be smaller, and each query costs the leader time."""
-BUNDLED_FILES_MAX: Final = 100
+BULK_FILES_MAX: Final = 100
 AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 2 << 20, 9 << 20
 """The limit on prefetched bytes in transit for one step varies between these."""
 QUEUEING_S: Final = 0.15
-"""The limit grows while bundles arrive sooner than this. A block that a task waits for queues behind them."""
+"""The limit grows while bulk reads arrive sooner than this. A block that a task waits for queues behind them."""
 QUEUED_FILES_MAX: Final = 20_000
 NEIGHBOUR_S: Final = 10.0
 """A step stops using a neighbour that takes longer to answer, which includes the wait for its own copy."""
@@ -57,7 +57,7 @@ class BlockDemand:
     queue: deque[Iterator[FileBlocks]] = field(default_factory=lambda: deque(maxlen=QUEUED_FILES_MAX))
     in_transit: int = 0
     in_transit_max: int = AHEAD_BYTES_MIN
-    has_bundles: bool = False
+    has_bulk_reads: bool = False
     avoided: set[str] = field(default_factory=set)
 
 
@@ -76,7 +76,7 @@ class BlockFetcher:
         self,
         cache: BlockCache,
         spawn: Callable[[Coroutine[Any, Any, ViewAnswer]], _Transfer],
-        ask_neighbour: Callable[[PeerId, ReadBundle], Awaitable[ViewAnswer]],
+        ask_neighbour: Callable[[PeerId, ReadInBulk], Awaitable[ViewAnswer]],
     ) -> None:
         self._cache, self._spawn, self._ask_neighbour = cache, spawn, ask_neighbour
         self._transfers: dict[tuple[str, int], _Transfer] = {}
@@ -92,19 +92,19 @@ class BlockFetcher:
         awaited = msgspec.structs.replace(file, blocks=file.blocks[: query.awaited])
         ahead = msgspec.structs.replace(file, blocks=file.blocks[query.awaited :])
         for run in self._split(demand, awaited):
-            self._start(demand, [run], is_bundled=demand.has_bundles)
+            self._start(demand, [run], in_bulk=demand.has_bulk_reads)
         self.suggest(demand, [ahead])
         if failure := await self._await_transfers(demand.leader, [awaited]):
             return failure
-        for run in self._split(demand, awaited):  # what a bundle has left out
-            self._start(demand, [run], is_bundled=False)
+        for run in self._split(demand, awaited):  # what a bulk read has left out
+            self._start(demand, [run], in_bulk=False)
         return await self._await_transfers(demand.leader, [awaited]) or ViewAnswer()
 
-    async def share(self, query: ReadBundle) -> ViewAnswer:
+    async def share(self, query: ReadInBulk) -> ViewAnswer:
         """Answer a neighbour with those runs that are whole in the cache."""
 
         def read() -> Iterator[tuple[FileBlocks, bytes]]:
-            for run in query.runs[:BUNDLED_FILES_MAX]:
+            for run in query.runs[:BULK_FILES_MAX]:
                 version = name_version(query.caller, run.path, run.status)
                 blocks = [self._cache.read(version, block) for block in run.blocks[:RUN_BLOCKS_MAX]]
                 if all(blocks):
@@ -140,24 +140,24 @@ class BlockFetcher:
 
     def _prefetch(self, demand: BlockDemand) -> None:
         while demand.queue and demand.in_transit < demand.in_transit_max:
-            runs, room = list[FileBlocks](), demand.in_transit_max // BUNDLES_IN_TRANSIT
-            while demand.queue and room > 0 and len(runs) < (BUNDLED_FILES_MAX if demand.has_bundles else 1):
+            runs, room = list[FileBlocks](), demand.in_transit_max // BULK_READS_IN_TRANSIT
+            while demand.queue and room > 0 and len(runs) < (BULK_FILES_MAX if demand.has_bulk_reads else 1):
                 if (run := next(demand.queue[0], None)) is None:
                     demand.queue.popleft()
                 elif run not in runs:
                     runs.append(run)
                     room -= _count_bytes([run])
             if runs:
-                self._start(demand, runs, is_bundled=demand.has_bundles)
+                self._start(demand, runs, in_bulk=demand.has_bulk_reads)
 
-    def _start(self, demand: BlockDemand, runs: list[FileBlocks], *, is_bundled: bool) -> None:
+    def _start(self, demand: BlockDemand, runs: list[FileBlocks], *, in_bulk: bool) -> None:
         versions = (name_version(demand.leader, run.path, run.status) for run in runs)
         keys = [(version, block) for run, version in zip(runs, versions, strict=True) for block in run.blocks]
         size, began = _count_bytes(runs), time.monotonic()
 
         async def transfer() -> ViewAnswer:
             try:
-                answer = await (self._fetch_bundle(demand, runs) if is_bundled else self._fetch_alone(demand, runs[0]))
+                answer = await (self._fetch_in_bulk(demand, runs) if in_bulk else self._fetch_alone(demand, runs[0]))
             except OSError as reason:
                 answer = describe_failure(f"could not cache a file in {self._cache.folder}: {reason.strerror}")
             finally:
@@ -179,8 +179,8 @@ class BlockFetcher:
             await self._store(demand, ViewAnswer(contents=[(run, answer.data)]))
         return answer
 
-    async def _fetch_bundle(self, demand: BlockDemand, runs: list[FileBlocks]) -> ViewAnswer:
-        answer = await demand.ask(ReadBundle(runs, avoided=frozenset(demand.avoided)))
+    async def _fetch_in_bulk(self, demand: BlockDemand, runs: list[FileBlocks]) -> ViewAnswer:
+        answer = await demand.ask(ReadInBulk(runs, avoided=frozenset(demand.avoided)))
         await self._store(demand, answer)
         referrals = answer.referrals.items()
         await asyncio.gather(*(self._fetch_shared(demand, PeerId(peer), held) for peer, held in referrals))
@@ -189,7 +189,7 @@ class BlockFetcher:
     async def _fetch_shared(self, demand: BlockDemand, peer: PeerId, runs: list[FileBlocks]) -> None:
         try:
             async with asyncio.timeout(NEIGHBOUR_S):
-                answer = await self._ask_neighbour(peer, ReadBundle(runs, caller=demand.leader))
+                answer = await self._ask_neighbour(peer, ReadInBulk(runs, caller=demand.leader))
         except TimeoutError:
             answer = describe_failure("got no answer from its neighbour")
         if answer.fault:
@@ -197,7 +197,7 @@ class BlockFetcher:
         await self._store(demand, answer)
         received = {(run.path, run.blocks[0]) for run, _ in answer.contents}
         if missing := [run for run in runs if (run.path, run.blocks[0]) not in received]:
-            await self._store(demand, await demand.ask(ReadBundle(missing)))  # a second request is never referred
+            await self._store(demand, await demand.ask(ReadInBulk(missing)))  # a second request is never referred
 
     async def _store(self, demand: BlockDemand, answer: ViewAnswer) -> None:
         def store() -> None:

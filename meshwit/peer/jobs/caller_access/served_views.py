@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -41,7 +41,7 @@ from meshwit.workspace.ahead.call_changes import CallChanges
 from meshwit.workspace.ahead.stand_in import find_stand_in
 from meshwit.workspace.commits.journal_folders import undo_folder
 from meshwit.workspace.file_view.availability import RECALL_VARIABLE, is_wanted
-from meshwit.workspace.file_view.block_holders import CALLER, BlockHolders
+from meshwit.workspace.file_view.blocks.block_holders import CALLER, BlockHolders
 from meshwit.workspace.file_view.call_commits import CallCommits
 from meshwit.workspace.file_view.exports import ExportedFiles
 from meshwit.workspace.file_view.live.commits import LiveCommits
@@ -52,9 +52,10 @@ from meshwit.workspace.file_view.queries import (
     CommitChanges,
     DescribeCaller,
     ExaminePaths,
+    FileBlocks,
     ListNames,
     ReadBlocks,
-    ReadBundle,
+    ReadInBulk,
     ReportReads,
     ViewAnswer,
     ViewFaultError,
@@ -64,13 +65,16 @@ from meshwit.workspace.file_view.queries import (
 from meshwit.workspace.file_view.sent_software import StandInFiles
 from meshwit.workspace.file_view.view_variables import select_shared
 from meshwit.workspace.observations import ViewFaultKind
-from meshwit.workspace.path_kinds import find_roots
+from meshwit.workspace.path_kinds import PathRoots, find_roots
+from meshwit.workspace.transient_contents import discard_transient
 
 _zstandard = lazy_module("zstandard")
 
 
-def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str], python: str = "") -> CallerProfile:
-    """The profile of a caller on this device; see `find_roots` for `python`."""
+def describe_caller(
+    me: PeerId, folder: bytes, variables: Mapping[str, str], roots: PathRoots | None = None
+) -> CallerProfile:
+    """Return the profile of a caller on this device. Without `roots`, they follow from its variables."""
     secret = variables.get(HOME_VARIABLE, "").partition(":")[0]
     return CallerProfile(
         device=me,
@@ -83,7 +87,7 @@ def describe_caller(me: PeerId, folder: bytes, variables: Mapping[str, str], pyt
         instruction_sets=list_instruction_sets(),
         account_files=complete_account_files(),
         ports=frozenset(list_listeners()),
-        roots=find_roots(variables, python),
+        roots=roots or find_roots(variables),
     )
 
 
@@ -97,20 +101,20 @@ class _ServedJob:
     def __init__(
         self, me: PeerId, folder: bytes, variables: Mapping[str, str], own: Sequence[Path], python: str
     ) -> None:
-        self._python, self.roots = python, find_roots(variables, python)
+        self.roots = find_roots(variables, python)
         self.folder, self._me, self._variables = os.path.realpath(folder), me, variables
         self.stand_in = find_stand_in(Path(os.fsdecode(self.folder)))
         private = [*own, *find_homes(), undo_folder()]
         self._files = StandInFiles(self.stand_in) if self.stand_in else ExportedFiles(self.folder, variables, private)
         self._advisor = PrefetchAdvisor(self._files, os.fsencode(variables.get("LD_LIBRARY_PATH", "")))
-        self._holders = BlockHolders()
+        self.holders = BlockHolders()
         self.commits: CallCommits | None = None
         self.live_commits: LiveCommits | None = None
         self.may_recall = variables.get(RECALL_VARIABLE) != "off" and self.stand_in is None
 
     @cached_property
     def _caller(self) -> CallerProfile:
-        caller = describe_caller(self._me, self.folder, self._variables, self._python)
+        caller = describe_caller(self._me, self.folder, self._variables, self.roots)
         if self.stand_in is None:
             return msgspec.structs.replace(caller, fetches_transient=True)
         # Tasks keep the submitter's account and paths. Blocks are cached by device, and now come from this one.
@@ -120,18 +124,16 @@ class _ServedJob:
     def note_caller(self, packed: bytes) -> None:
         self._advisor.note_caller(unpack_loaded_files(packed))
 
-    def read_bundle(self, peer: PeerId, query: ReadBundle, neighbours: Set[str], *, is_remote: bool) -> ViewAnswer:
-        referrals = self._holders.assign(peer, query.runs, neighbours - query.avoided)
+    def read_in_bulk(
+        self, peer: PeerId, query: ReadInBulk, referrals: dict[str, list[FileBlocks]], *, is_remote: bool
+    ) -> ViewAnswer:
+        """Answer with the runs that `BlockHolders.assign` has left to the caller, and with the other referrals."""
         contents = list(self._files.read_runs(referrals.pop(CALLER, ())))
-        suggested = []
-        if self.stand_in is None:
-            # A single run is one that a task waits for. What was only guessed must not lead to further guesses.
-            suggested = self._advisor.suggest_after(peer, query.runs[0]) if len(query.runs) == 1 else []
-            suggested += self._advisor.suggest_shared(peer)
         if is_remote:  # on a local link, compressing takes longer than sending
             compressor = _zstandard.ZstdCompressor(level=1)
             contents = [(run, compressor.compress(data)) for run, data in contents]
-        return ViewAnswer(contents=contents, is_compressed=is_remote, referrals=referrals, suggested=suggested)
+        answer = ViewAnswer(contents=contents, is_compressed=is_remote, referrals=referrals)
+        return self._add_suggestions(peer, query, answer)
 
     def answer(self, peer: PeerId, query: ViewQuery) -> ViewAnswer:
         if isinstance(query, ReportReads):
@@ -147,10 +149,19 @@ class _ServedJob:
             answer = self._files.answer(query)
         else:
             raise ValueError(f"{type(query).__name__} is not for the leader")
+        return self._add_suggestions(peer, query, answer)
+
+    def _add_suggestions(self, peer: PeerId, query: ViewQuery, answer: ViewAnswer) -> ViewAnswer:
+        """Extend an answer by what its device will probably ask for next."""
         if self.stand_in is not None:  # the advisor would look at the files of this device
             return answer
-        suggested = self._advisor.suggest_after(peer, query.file) if isinstance(query, ReadBlocks) else []
-        if isinstance(query, ExaminePaths) and query.entries_max:
+        suggested = []
+        if isinstance(query, ReadBlocks):
+            suggested = self._advisor.suggest_after(peer, query.file)
+        elif isinstance(query, ReadInBulk) and len(query.runs) == 1:
+            # A single run is one that a task waits for. What was only guessed must not lead to further guesses.
+            suggested = self._advisor.suggest_after(peer, query.runs[0])
+        elif isinstance(query, ExaminePaths) and query.entries_max:
             folders, suggested = self._advisor.suggest_package(peer, query.folder)
             answer = self._files.add_folders(answer, folders)
         return msgspec.structs.replace(answer, suggested=suggested + self._advisor.suggest_shared(peer))
@@ -172,22 +183,31 @@ class ServedViews:
         if job is None or (served := await self._open(job)) is None:
             return describe_failure("was refused the caller's files")
         try:
-            if isinstance(query, CommitChanges) and query.is_live and query.observations.live:
+            if isinstance(query, CommitChanges) and query.is_interim and query.observations.live:
                 return await self._commit_live(peer, request, job, served, query)
             if isinstance(query, CommitChanges):
                 return await self._commit(peer, request, job, served, query)
             if isinstance(query, CheckPort) and served.stand_in is None:
                 return await self._check_port(request.step, query)
-            if isinstance(query, ReadBundle):
-                is_remote = self._mesh.is_remote(peer)
-                neighbours = {other for other in self._leader.workers if self._mesh.is_remote(other) == is_remote}
-                answer = await asyncio.to_thread(served.read_bundle, peer, query, neighbours, is_remote=is_remote)
+            if isinstance(query, ReadInBulk):
+                answer = await self._read_in_bulk(peer, served, query)
             else:
                 answer = await asyncio.to_thread(served.answer, peer, query)
         except ViewFaultError as error:
             return ViewAnswer(fault=error.fault)
         is_home_idle = served.may_recall and self._offer_slot(job, request.step, query)
-        return msgspec.structs.replace(answer, is_home_idle=is_home_idle, has_bundles=True)
+        return msgspec.structs.replace(answer, is_home_idle=is_home_idle, has_bulk_reads=True)
+
+    async def _read_in_bulk(self, peer: PeerId, served: _ServedJob, query: ReadInBulk) -> ViewAnswer:
+        is_remote, workers = self._mesh.is_remote(peer), self._leader.workers
+
+        def is_neighbour(other: str) -> bool:
+            is_usable = other in workers and other not in query.avoided
+            return is_usable and self._mesh.is_remote(PeerId(other)) == is_remote
+
+        # The state of the mesh belongs to the event loop, so only the reading moves to a thread.
+        referrals = served.holders.assign(peer, query.runs, is_neighbour)
+        return await asyncio.to_thread(served.read_in_bulk, peer, query, referrals, is_remote=is_remote)
 
     def _offer_slot(self, job: RunningJob, step: int, query: ViewQuery) -> bool:
         """Return whether a recalled run could start here at once, and reserve its slot if the query asks for that."""
@@ -236,20 +256,29 @@ class ServedViews:
             self._jobs.setdefault(job, served)
         return self._jobs[job]
 
+    async def _receive_changes(self, peer: PeerId, request: ViewRequest, job: RunningJob, query: CommitChanges) -> int:
+        """Fetch the contents of a task's changes, and return its item. Raises ViewFaultError if they cannot count."""
+        if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
+            raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
+        # A device that was taken for lost, perhaps during that fetch, must not replace the files of the next attempt.
+        if request.item is None or not await is_only_at(job, request.step, peer, request.item):
+            raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+        return request.item
+
     async def _commit_live(
         self, peer: PeerId, request: ViewRequest, job: RunningJob, served: _ServedJob, query: CommitChanges
     ) -> ViewAnswer:
-        live, item = query.observations.live, request.item
+        live = query.observations.live
         if live is None or served.stand_in is not None:
             raise ValueError("live files need the caller's device")
-        if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
-            raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its live files: {failure}")
-        # A device that was taken for lost must not replace the checkpoints of the next attempt.
-        if item is None or not await is_only_at(job, request.step, peer, item):
-            raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
         title = live.title or (job.calling.name if job.calling else "")
         served.live_commits = served.live_commits or LiveCommits(served.folder, self._store, live.job or job.id, title)
-        await asyncio.to_thread(served.live_commits.commit, query.changes)
+        try:
+            await self._receive_changes(peer, request, job, query)
+            await asyncio.to_thread(served.live_commits.commit, query.changes, query.append_id)
+        except (ViewFaultError, OSError):
+            await asyncio.to_thread(discard_transient, query.changes, self._store)
+            raise
         return ViewAnswer()
 
     async def _commit(
@@ -266,10 +295,7 @@ class ServedViews:
             if stream is not None:
                 # The calls of this stream write files, and two copies of one would both try to commit.
                 stream.forbid_duplicates()
-            if (blobs := stored_contents(query.changes)) and (failure := await self._fetch(blobs, [peer])):
-                raise ViewFaultError(ViewFaultKind.SERVING, f"could not send its files: {failure}")
-            if item is None or not await is_only_at(job, request.step, peer, item):
-                raise ViewFaultError(ViewFaultKind.SERVING, "has also started elsewhere")
+            item = await self._receive_changes(peer, request, job, query)
             # A failed call that the caller's device will repeat must leave no files.
             if query.has_raised and not (stream.conclude(peer, item) if stream else peer == self._me or not has_home):
                 raise ViewFaultError(ViewFaultKind.SERVING, "wrote files, and then failed")

@@ -31,12 +31,12 @@ from meshwit.peer.protocol.folders import ViewRequest, ViewResponse
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import ViewAccess
-from meshwit.workspace.file_view.block_cache import BlockCache
+from meshwit.workspace.file_view.blocks.block_cache import BlockCache
 from meshwit.workspace.file_view.queries import (
     CommitChanges,
     NeedBlobs,
     NeedBlocks,
-    ReadBundle,
+    ReadInBulk,
     ReportReads,
     ViewAnswer,
     ViewQuery,
@@ -137,7 +137,7 @@ class ViewService:
     async def _respond(self, peer: PeerId, request: ViewRequest, body: bytes) -> None:
         try:
             query = _queries.decode(body)
-            if isinstance(query, ReadBundle) and query.caller and self._mesh.is_own(peer):
+            if isinstance(query, ReadInBulk) and query.caller and self._mesh.is_own(peer):
                 answer = await self._blocks.share(query)
             else:
                 answer = await self._served.answer(peer, request, query)
@@ -184,11 +184,11 @@ class ViewService:
             return describe_failure("outlived its job")
         answer = await self._ask(step.leader, query, hosted.opened.step, item)
         step.is_home_idle = answer.is_home_idle
-        step.demand.has_bundles |= answer.has_bundles
+        step.demand.has_bulk_reads |= answer.has_bulk_reads
         self._blocks.suggest(step.demand, answer.suggested)
         return msgspec.structs.replace(answer, suggested=[])
 
-    async def _ask_neighbour(self, peer: PeerId, query: ReadBundle) -> ViewAnswer:
+    async def _ask_neighbour(self, peer: PeerId, query: ReadInBulk) -> ViewAnswer:
         if peer not in self._linked() and peer not in self._dials:
             self._dials[peer] = self._spawn(asyncio.wait([self._spawn(self._mesh.reach(peer))], timeout=DIAL_S))
             self._loop.call_later(REDIAL_S, self._dials.pop, peer)

@@ -37,7 +37,8 @@ from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR
 from meshwit.peer.sched import effects as sched
 from meshwit.peer.sched.effects import Assign
 from meshwit.requirements.installed_programs import PROGRAM, conditions
-from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF, explain_copying
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, TURNED_OFF
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 FEW_WORKERS: Final = 32
 LARGE_HEARTBEAT_S: Final = 2.0

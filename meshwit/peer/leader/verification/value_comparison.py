@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import math
 import operator
-import posixpath
 import re
 import stat
 from collections import Counter
@@ -21,7 +20,7 @@ from meshwit.model.display_text import count_text, one_line
 from meshwit.peer.leader.verification.content_comparison import contents_agree, is_plausible_size
 from meshwit.peer.leader.verification.loans import IncomparableError, ResultPart
 from meshwit.programs.messages import RunReply, unpack
-from meshwit.workspace.commits.borrowed_runs import select_judged
+from meshwit.workspace.commits.borrowed_runs import find_file_type, select_judged
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.entries import Content, EntryKind, PathEntry, StoredContent, content_size
 
@@ -202,8 +201,7 @@ def _path_part(path: bytes) -> ResultPart:
 
 
 def _path_shape(path: bytes) -> Hashable:
-    extension = posixpath.splitext(path)[1].translate(None, b"0123456789")
-    return extension, path.count(b"/"), bool(_UNUSUAL_PATH.search(path))
+    return find_file_type(path), path.count(b"/"), bool(_UNUSUAL_PATH.search(path))
 
 
 def _read_run(value: Any) -> tuple[RunReply, dict[bytes | None, object], object]:

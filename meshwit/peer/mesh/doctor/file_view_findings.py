@@ -8,7 +8,8 @@ from typing import Literal
 
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import Finding, PeerView
-from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, UNGUARDED, explain_copying
+from meshwit.workspace.file_view.availability import FILE_VIEW, OBSTACLE, UNGUARDED
+from meshwit.workspace.file_view.view_or_copy import explain_copying
 
 _launching = lazy_module("meshwit.system.mounting.launcher_client")
 

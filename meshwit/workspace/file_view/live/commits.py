@@ -5,8 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+from collections import OrderedDict
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
@@ -19,13 +22,18 @@ from meshwit.workspace.entries import Entries
 from meshwit.workspace.file_view.call_commits import observe_now
 from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.observations import TaskObservations, ViewFaultKind
+from meshwit.workspace.transient_contents import discard_transient
+
+APPEND_IDS_MAX: Final = 20_000
+"""A job remembers this many appends. Each waits for the disk, so that covers far more than the pause before a retry."""
 
 
 class LiveCommits:
     """Applies the live files of one job, whose `folder` is free of symbolic links. Thread-safe, and blocking."""
 
     def __init__(self, folder: bytes, store: BlobSource, job: str, title: str) -> None:
-        self._folder = folder
+        self._folder, self._store = folder, store
+        self._applied: OrderedDict[bytes, None] = OrderedDict()
         path = Path(os.fsdecode(folder))
         self._lock = lock_path(path, "live")
         self._destination = Destination(path, store, job, title)
@@ -33,17 +41,29 @@ class LiveCommits:
         self._destination.syncs_at_once = True
         self._merger = RecordMerger(journal_path(path, job))
 
-    def commit(self, changes: Entries) -> None:
+    def commit(self, changes: Entries, append_id: bytes = b"") -> None:
         """Apply changes to absolute paths in their order. Raises ViewFaultError and OSError.
 
         Each is a transaction of its own, so that it can be merged with the next change to its path.
+
+        Args:
+            append_id: identifies changes that end with an append. A task that got no confirmation sends them again
+                with the same id, and they are applied only once.
         """
         with hold_lock(self._lock):  # a task that came between a look and its change would cause a conflict
+            if append_id in self._applied:
+                discard_transient(changes, self._store)
+                return
             for absolute, change in changes.items():
                 path = TaskObservations(self._folder).shorten(absolute)
-                attempt = Attempt.in_view({path: change}, observe_now(self._folder, [path]))
+                shortened = replace(change, source=path) if change.source == absolute else change
+                attempt = Attempt.in_view({path: shortened}, observe_now(self._folder, [path]))
                 attempt = attempt._replace(replaceable=[path], keeps_conflicts=True)
                 if isinstance(outcome := self._destination.apply(attempt, "live"), Discard):
                     raise ViewFaultError(ViewFaultKind.SPECIAL, outcome.detail)
                 with contextlib.suppress(OSError):  # then the journal merely keeps one more version
                     self._merger.merge(path)
+            if append_id:
+                self._applied[append_id] = None
+                if len(self._applied) > APPEND_IDS_MAX:
+                    self._applied.popitem(last=False)

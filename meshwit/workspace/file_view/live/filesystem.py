@@ -47,7 +47,7 @@ class LiveFilesystem(ViewFilesystem):
         """See `FuseFilesystem`."""
         changed = super().change(node, mode, size, modified_ns)
         if self._nodes[node].has_new_attributes:
-            self.publisher.note_change(self._nodes[node])
+            self.publisher.note_attributes(self._nodes[node])
         return changed
 
     def _resize(self, node: ViewNode, size: int) -> None:

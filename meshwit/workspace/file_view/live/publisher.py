@@ -1,4 +1,4 @@
-"""Mirrors the live paths of a view to the caller. The task keeps seeing its own versions, in the write layer.
+"""Sends the live paths of a view to the caller. The task keeps seeing its own versions, in the write layer.
 
 Nothing says whether a file is a log or a checkpoint, so what is done to it decides when it is sent:
 
@@ -37,6 +37,7 @@ from meshwit.workspace.file_view.write_layer import WriteLayer
 from meshwit.workspace.live_paths import PARTIAL_SUFFIX, LivePaths
 from meshwit.workspace.observations import ViewFault, ViewFaultKind
 from meshwit.workspace.paths import display_path
+from meshwit.workspace.transient_contents import LivePacker
 
 TICK_S: Final = 1.0
 """Logs are sent this often, and text must be unfinished for as long. Each time, the caller waits for its disk."""
@@ -49,14 +50,21 @@ class LiveRoute(NamedTuple):
     """Which files of a task are live, and how they reach the caller.
 
     Attributes:
-        send: applies changes to absolute paths, in their order. It raises ViewFaultError and OSError.
+        send: acts as `LiveCommits.commit`. If it raises, the changes may or may not have been applied.
         count_signals: returns how many signals the caller has sent to the task.
     """
 
     paths: LivePaths
     store: BlobSource
-    send: Callable[[Entries], object]
+    send: Callable[[Entries, bytes], object]
     count_signals: Callable[[], int] = lambda: 0
+
+
+class _Append(NamedTuple):
+    """A message that extends the caller's file by the bytes up to `stop`."""
+
+    id: bytes
+    stop: int
 
 
 @dataclasses.dataclass
@@ -69,6 +77,7 @@ class _LiveFile:
         is_closed: a descriptor was closed after the last write, although others may be left.
         is_broken: that happened because its writer failed or was interrupted.
         is_replacement: the task has removed an earlier version, which the caller still had when this one was begun.
+        unconfirmed: the append after `sent`, if it is unknown whether the caller has applied it.
     """
 
     node: ViewNode
@@ -79,6 +88,11 @@ class _LiveFile:
     is_closed: bool = False
     is_broken: bool = False
     is_replacement: bool = False
+    unconfirmed: _Append | None = None
+
+    def forget_sent(self) -> None:
+        """Have the file sent whole the next time."""
+        self.target, self.sent, self.unconfirmed = b"", 0, None
 
     @property
     def is_log(self) -> bool:
@@ -149,12 +163,24 @@ class LivePublisher:
             return
         file = self._files[path]
         # What the caller has may no longer be the beginning of this file, so it must be sent whole.
-        if offset < file.sent:
-            file.target, file.sent = b"", 0
+        if offset < (file.unconfirmed.stop if file.unconfirmed else file.sent):
+            file.forget_sent()
         if offset < 0 or path not in self._pending:
             self._begin_version(path)
         if offset >= 0 or not node.size:
             file.is_closed = file.is_broken = False
+
+    def note_attributes(self, node: ViewNode) -> None:
+        """Note a new mode or time. A log stays a log, since sending it whole would drop the lines of other tasks."""
+        # The caller could not append to a write-protected file.
+        is_writable = node.mode & stat.S_IWUSR and (node.status is None or node.status.mode & stat.S_IWUSR)
+        has_name = node.links and not node.is_retired
+        if stat.S_ISREG(node.mode) and is_writable and has_name and self.covers(self._layer.locate(node)):
+            self._layer.write_to(node)  # a file that is unchanged so far counts as extended by nothing
+            if (path := self._track(node)) and self._files[path].is_log:
+                self._begin_version(path)
+                return
+        self.note_change(node)
 
     def note_close(self, node: ViewNode, thread: int) -> None:
         """Note that a thread closes one of the descriptors with which a file can be written."""
@@ -238,7 +264,7 @@ class LivePublisher:
     def _send_rest(self, *, has_succeeded: bool, has_processes: bool) -> None:
         for path, file in self._files.items():
             if file.node.content and self._layer.locate(file.node) != path:  # writes went by another of its names
-                file.target, file.sent = b"", 0
+                file.forget_sent()
                 self._pending.add(path)
         finished = []
         for path in self._pending:
@@ -258,26 +284,28 @@ class LivePublisher:
         """Send whole files in one message, so that a folder of them arrives even if this device is lost meanwhile."""
         if self.route is None:
             return
-        packer, files = ContentPacker(self.route.store), {path: self._files[path] for path in sorted(paths)}
+        files = {path: self._files[path] for path in sorted(paths)}
         obsolete = self._with_partial & files.keys()
         for path, file in list(files.items()):
             # A message can fail halfway and is then repeated, so nothing may follow an append in it.
             if file.target == path and stat.S_ISREG(file.node.mode):
-                self._send(self._describe(file, path, file.node.size, packer))
-                file.sent = file.node.size
+                self._send_up_to(file, path, file.node.size)
+                if file.node.has_new_attributes:
+                    self._send({path: replace(describe_attributes(file.node, self._layer.record), source=path)})
                 self._pending.remove(path)
                 del files[path]
         # What was in a folder must go before a file can take the name of that folder.
         replaced = tuple(path + b"/" for path, file in files.items() if not file.node.is_folder)
         removed = sorted((path for path in self._removed if removes or path.startswith(replaced)), reverse=True)
         changes = {path: ABSENT_ENTRY for path in removed if path.startswith(replaced)}
-        for path, file in files.items():
-            changes |= self._describe(file, path, file.node.size, packer)
         obsolete |= self._with_partial.intersection(removed)
-        changes |= {path + PARTIAL_SUFFIX: ABSENT_ENTRY for path in obsolete}
-        self._send(changes | dict.fromkeys(removed, ABSENT_ENTRY))
+        with contextlib.closing(LivePacker(self.route.store)) as packer:
+            for path, file in files.items():
+                changes |= self._describe(file, path, file.node.size, packer)
+            changes |= {path + PARTIAL_SUFFIX: ABSENT_ENTRY for path in obsolete}
+            self._send(changes | dict.fromkeys(removed, ABSENT_ENTRY))
         for path, file in files.items():
-            file.target, file.sent = path, file.node.size
+            file.target, file.sent, file.unconfirmed = path, file.node.size, None
         self._pending -= files.keys()
         self._removed -= set(removed)
         self._with_partial -= obsolete
@@ -295,8 +323,20 @@ class LivePublisher:
             else:
                 continue
             if stop > file.sent:
-                self._send(self._describe(file, target, stop, ContentPacker(self.route.store)))
-                file.target, file.sent = target, stop
+                self._send_up_to(file, target, stop)
+
+    def _send_up_to(self, file: _LiveFile, target: bytes, stop: int) -> None:
+        """Give the caller the first `stop` bytes of one file, by appending if it has their beginning."""
+        assert self.route is not None
+        if file.unconfirmed and file.unconfirmed.stop < stop:
+            # The caller skips an id that it knows, so the repeated append must not carry any newer bytes.
+            self._send_up_to(file, target, file.unconfirmed.stop)
+        if file.target == target:
+            file.unconfirmed = file.unconfirmed or _Append(os.urandom(16), stop)
+            stop = file.unconfirmed.stop
+        with contextlib.closing(LivePacker(self.route.store)) as packer:
+            self._send(self._describe(file, target, stop, packer), file.unconfirmed.id if file.unconfirmed else b"")
+        file.target, file.sent, file.unconfirmed = target, stop, None
 
     def _find_last_line_end(self, file: _LiveFile) -> int:
         """Return how far the file can be sent as text. As for git and grep, text has no null bytes."""
@@ -349,7 +389,7 @@ class LivePublisher:
                 folders = {path: describe_attributes(node, self._layer.record)} | folders
         return folders
 
-    def _send(self, changes: Entries) -> None:
+    def _send(self, changes: Entries, append_id: bytes = b"") -> None:
         # After a fault, requests have failed, so the program may have closed a file that it could not finish.
         if not changes or self.route is None or self._layer.record.observed.fault:
             return
@@ -357,7 +397,7 @@ class LivePublisher:
             if node.origin in changes and node.content is None:  # such as a checkpoint that is mapped into memory
                 with contextlib.suppress(ViewFaultError):  # its version is lost already, which only a read minds
                     self._copy_content(node)
-        self.route.send(changes)
+        self.route.send(changes, append_id)
 
 
 def _walk(path: bytes, node: ViewNode) -> Iterator[tuple[bytes, ViewNode]]:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import threading
 from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Iterable
+from functools import cache
 from typing import Final
 
 from meshwit.workspace.file_view.queries import FileBlocks
@@ -27,14 +28,17 @@ class BlockHolders:
         self._sources: defaultdict[str, set[str]] = defaultdict(set)
         self._followers: Counter[str] = Counter()
 
-    def assign(self, device: str, runs: Iterable[FileBlocks], usable: Container[str]) -> dict[str, list[FileBlocks]]:
-        """Divide runs of consecutive blocks among the `usable` devices that hold them, and `CALLER`."""
+    def assign(
+        self, device: str, runs: Iterable[FileBlocks], is_usable: Callable[[str], bool]
+    ) -> dict[str, list[FileBlocks]]:
+        """Divide runs of consecutive blocks among the usable devices that hold them, and `CALLER`."""
         assigned: dict[str, list[FileBlocks]] = {}
+        is_usable = cache(is_usable)  # most blocks have the same holders
         with self._lock:
             for run in runs:
                 version, previous = (run.path, run.status.version), None
                 for block in run.blocks:
-                    source = self._choose(device, self._holders.setdefault((version, block), []), usable)
+                    source = self._choose(device, self._holders.setdefault((version, block), []), is_usable)
                     self._holders.move_to_end((version, block))
                     if source != previous:
                         assigned.setdefault(source, []).append(FileBlocks(run.path, run.status, []))
@@ -44,12 +48,12 @@ class BlockHolders:
                 self._holders.popitem(last=False)
         return assigned
 
-    def _choose(self, device: str, holders: list[str], usable: Container[str]) -> str:
+    def _choose(self, device: str, holders: list[str], is_usable: Callable[[str], bool]) -> str:
         if device in holders:  # its first source has failed, and others may be waiting for it
             return CALLER
         known = self._sources[device]
         # A new source may need a new link. Two followers for each give a tree, through which a block spreads quickly.
-        candidates = (holder for holder in holders if holder in usable)
+        candidates = filter(is_usable, holders)
         source = min(candidates, key=lambda holder: (holder not in known, self._followers[holder] // 2), default=CALLER)
         holders.append(device)
         if source not in known:

@@ -14,7 +14,7 @@ from meshwit.files.cache_budget import find_share, fit_to_disk
 from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import RECENT_S, CacheEntry, evict, scan_files, sum_sizes
 from meshwit.system import SYSTEM
-from meshwit.workspace.file_view.queries import BLOCK_BYTES
+from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from meshwit.workspace.observations import FileStatus
 
 NAME: Final = "blocks"

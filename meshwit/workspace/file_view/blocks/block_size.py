@@ -1,0 +1,16 @@
+"""Defines the unit in which views fetch and cache the contents of files."""
+
+from __future__ import annotations
+
+from typing import Final
+
+BLOCK_BYTES: Final = 128 * 1024
+"""The kernel reads ahead by as much. Larger blocks would send more of the libraries that a program hardly uses.
+
+Queries and cached files name blocks by their numbers, so all releases must agree on this size.
+"""
+
+
+def count_blocks(size: int) -> int:
+    """Return the number of blocks that hold this many bytes."""
+    return -(-size // BLOCK_BYTES)
