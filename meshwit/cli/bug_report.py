@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import importlib.metadata
 import itertools
-import json
 import os
 import platform
 import re
@@ -13,10 +12,11 @@ import sys
 import zipfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
+from meshwit.cli.redaction import Redactor, redact_attempt, redact_job, redact_peer
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.files.debug_log import DEBUG_LOG
@@ -26,40 +26,61 @@ from meshwit.system.home import default_folder
 from meshwit.version import __version__
 from meshwit.workspace.attempt_log import read_attempts
 from meshwit.workspace.file_view.availability import view_capabilities
+from meshwit.workspace.wasted_work import WastedWork
 
-LOGS: Final = ("peer.log", "peer.log.1", "events.jsonl", "events.jsonl.1")
+PEER_LOGS: Final = ("peer.log", "peer.log.1")
+EVENT_LOGS: Final = ("events.jsonl", "events.jsonl.1")
 ATTEMPTS_MAX: Final = 1000
-VALUE_CHARS_MIN: Final = 8
-"""Shorter values of variables, such as `1` or `true`, also occur by chance."""
 
 
 def collect_sections(
     home: Path | None, client: ControlClient | None, findings: Sequence[Finding]
 ) -> Iterator[tuple[str, str]]:
-    """Name and text of each part. Excludes keys, tokens, scripts and results."""
-    system = {"meshwit": __version__, "python": sys.version, "system": platform.platform()}
-    yield "about.json", _format_json(system | {"facilities": view_capabilities(), "packages": _list_versions()})
-    yield "findings.json", _format_json(findings)
-    if client is not None:
-        yield "mesh.json", _format_json(client.mesh())
-        yield "peers.json", _format_json(client.peers())
-        yield "jobs.json", _format_json(client.jobs())
+    """Yield the name and the redacted content of each file of the report."""
+    redactor = Redactor(os.environ)
+    for name, value in _collect_state(client, findings):
+        encoded = msgspec.json.encode(redactor.redact_json(msgspec.to_builtins(value)))
+        yield name, msgspec.json.format(encoded).decode()
     for folder in profile_folders(home_folder(home)):
-        for name in LOGS:
-            log = folder / name
-            if log.is_file():
-                yield f"{folder.name}/{name}", log.read_text(encoding="utf-8", errors="replace")
-    for name in (DEBUG_LOG, f"{DEBUG_LOG}.1"):
-        if (log := default_folder() / name).is_file():
-            yield name, log.read_text(encoding="utf-8", errors="replace")
+        for name, log in _read_logs(folder, PEER_LOGS):
+            yield f"{folder.name}/{name}", redactor.redact(log)
+        for name, log in _read_logs(folder, EVENT_LOGS):
+            yield f"{folder.name}/{name}", _redact_events(log, redactor)
+    for name, log in _read_logs(default_folder(), (DEBUG_LOG, f"{DEBUG_LOG}.1")):
+        yield name, redactor.redact(log)
 
 
-def describe_job(job: str, explanation: Sequence[str]) -> str:
-    """Return a job's explanation, followed by what its first attempts have read and written."""
-    lines = [f"job {job}", *explanation]
+def describe_job(job: str, placement: Sequence[str]) -> str:
+    """Return a job's redacted explanation, followed by what its first attempts have read and written."""
+    lines = [f"job {job}", *placement, *WastedWork(map(redact_attempt, read_attempts(job))).explain()]
     for attempt in itertools.islice(read_attempts(job), ATTEMPTS_MAX):
-        lines += ["", f"item {attempt.item}", *attempt.describe()]
-    return "\n".join(lines)
+        lines += ["", f"item {attempt.item}", *redact_attempt(attempt).describe()]
+    return "\n".join(map(Redactor(os.environ).redact, lines))
+
+
+def _collect_state(client: ControlClient | None, findings: Sequence[Finding]) -> Iterator[tuple[str, object]]:
+    system = {"meshwit": __version__, "python": sys.version, "system": platform.platform()}
+    yield "about.json", system | {"facilities": view_capabilities(), "packages": _list_versions()}
+    yield "findings.json", findings
+    if client is not None:
+        mesh = client.mesh()
+        yield "mesh.json", msgspec.structs.replace(mesh, me=redact_peer(mesh.me))
+        yield "peers.json", [redact_peer(peer) for peer in client.peers()]
+        yield "jobs.json", [redact_job(job) for job in client.jobs()]
+
+
+def _read_logs(folder: Path, names: Sequence[str]) -> Iterator[tuple[str, str]]:
+    for name in names:
+        with contextlib.suppress(OSError):  # Most logs do not exist, and a peer may be rotating one.
+            yield name, (folder / name).read_text(encoding="utf-8", errors="replace")
+
+
+def _redact_events(log: str, redactor: Redactor) -> str:
+    events = []
+    for line in log.split("\n"):
+        with contextlib.suppress(msgspec.DecodeError):  # A line that was cut short cannot be checked.
+            events.append(redactor.redact_json(msgspec.json.decode(line)))
+    return msgspec.json.Encoder().encode_lines(events).decode()
 
 
 def _list_versions() -> dict[str, str]:
@@ -73,34 +94,11 @@ def _list_versions() -> dict[str, str]:
     return versions
 
 
-def _hide_variables(content: str) -> str:
-    """Replace the values of variables by their names. A shell may have expanded a token into a job's command."""
-    for name, value in sorted(os.environ.items(), key=lambda variable: -len(variable[1])):
-        if len(value) >= VALUE_CHARS_MIN:
-            for spelling in (value, json.dumps(value, ensure_ascii=False)[1:-1]):
-                content = content.replace(spelling, f"${name}")
-                # Long commands are cut short in lists of jobs. A path shares its beginning with too many others.
-                if not os.path.isabs(value):
-                    content = _hide_beginnings(content, spelling, f"${name}")
-    return content
-
-
-def _hide_beginnings(content: str, value: str, replacement: str) -> str:
-    first, *others = content.split(value[:VALUE_CHARS_MIN])
-    rest = value[VALUE_CHARS_MIN:]
-    tails = (part.removeprefix(os.path.commonprefix([part, rest])) for part in others)  # noqa: RUF071 - no paths
-    return replacement.join([first, *tails])
-
-
-def _format_json(value: Any) -> str:
-    return msgspec.json.format(msgspec.json.encode(value)).decode()
-
-
 def write_bundle(path: Path, parts: Sequence[tuple[str, str]]) -> None:
     """Write the parts into a new zip file. Raises CommandError."""
     try:
         with zipfile.ZipFile(path, "x", zipfile.ZIP_DEFLATED) as bundle:
             for name, text in parts:
-                bundle.writestr(name, _hide_variables(text).encode(errors="replace"))
+                bundle.writestr(name, text.encode(errors="replace"))
     except OSError as reason:
         raise CommandError(f"cannot write {path}: {reason.strerror}", code=ExitCode.FAILED) from None

@@ -15,7 +15,7 @@ import msgspec
 from meshwit.blob import size_text
 from meshwit.cli import bug_report
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.commands.explain import explain_job
+from meshwit.cli.commands.explain import explain_placement
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, report_errors, require_confirmation
 from meshwit.cli.output.terminal import colorize, count_text, sanitize
 from meshwit.client.connection.control_client import find_all
@@ -69,7 +69,8 @@ def doctor(
         with report_errors(as_json):
             parts = list(bug_report.collect_sections(home, client, findings))
             if job:
-                parts.append(("job.txt", bug_report.describe_job(*explain_job(job, None, home, on))))
+                job_id, placement, _ = explain_placement(job, None, home, on)
+                parts.append(("job.txt", bug_report.describe_job(job_id, placement)))
             pack(bundle or Path(time.strftime("meshwit-report-%Y%m%d-%H%M%S.zip")), parts, yes or not bundle)
     if any(finding.state == "fail" for finding in findings):
         raise click.exceptions.Exit(ExitCode.FAILED)
@@ -79,7 +80,7 @@ def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:
     """Show the bundle's contents and write it if the user confirms. Raises CommandError."""
     for name, text in parts:
         print(f"{size_text(len(text.encode(errors='replace'))):>9}  {name}", file=sys.stderr)
-    print("names and addresses of devices, names of jobs and of their files, what the peer logged", file=sys.stderr)
+    print("it has logs, the addresses of devices, and the names of people, scripts and files", file=sys.stderr)
     require_confirmation(f"pack this into {bundle}?", yes)
     bug_report.write_bundle(bundle, parts)
     print(f"{bundle}: review it before you send it", file=sys.stderr)

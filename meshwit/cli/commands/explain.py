@@ -46,8 +46,11 @@ def explain(
         print("\n".join(sanitize(line) for line in lines))
 
 
-def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
-    """Return the job's id and the lines of its explanation. Raises CommandError and PeerError."""
+def explain_placement(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str], bool]:
+    """Return the job's id, its leader's explanation, and whether it consists of plain Python calls.
+
+    Raises CommandError and PeerError.
+    """
     meant, is_python = job, False
     try:
         with peer_for_jobs(home, on) as client:
@@ -61,6 +64,12 @@ def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple
         if not (meant := attempt_log.find_logged_job(meant)):
             raise
         lines = []
+    return meant, lines, is_python
+
+
+def explain_job(job: str, item: int | None, home: Path | None, on: str) -> tuple[str, list[str]]:
+    """Return the job's id and the lines of its explanation. Raises CommandError and PeerError."""
+    meant, lines, is_python = explain_placement(job, item, home, on)
     attempts = attempt_log.read_attempts(meant)
     if item is None:
         lines += WastedWork(attempts).explain()
