@@ -27,7 +27,15 @@ HEAD = """\
 # Activities
 
 An **activity** is a function that a [script](reference/language.md) can call. This page lists the built-in ones, except
-for control flow, which the language reference covers. `meshwit activities NAME` shows any installed activity.
+for control flow, which the language reference covers. `meshwit activities NAME` shows any installed activity:
+
+```console run
+$ meshwit activities Text.Split
+Text.Split(String text, String separator) -> StringCollection
+
+  Splits a string at each separator; a string without one is a single part.
+…
+```
 
 Each entry gives the types of the parameters, and that of the result after `->`:
 

@@ -15,6 +15,20 @@ meshwit watches what a task does to files, so it works with any program. For som
 where they keep their caches, or that they ignore the times of files. That saves repeats and cache misses. This page
 lists all such knowledge. A tool that is not listed gets the general [rules for files](path-kinds.md).
 
+For example, `sort` is listed as a standard tool. So the cache restores its result although the input has a new time:
+
+```console mesh
+$ echo pear > a.txt
+$ meshwit each --cache sort ::: a.txt
+…
+$ touch a.txt
+$ meshwit each --cache --title again sort ::: a.txt
+…
+$ meshwit explain again 1
+restored from the cache: counted
+  read a.txt
+```
+
 Entries can have the wildcards of a shell. The tables are generated from `meshwit/system/known_tools.py`.
 """
 SECTIONS = {

@@ -35,6 +35,9 @@ class MarkdownFormatter(click.HelpFormatter):
 
     def write_dl(self, rows: Iterable[tuple[str, str]], col_max: int = 30, col_spacing: int = 2) -> None:
         for term, description in rows:
+            # The search splits words at hyphens, but it matches the main entries of the index as a whole.
+            for option in re.findall(r"--[\w-]+", term):
+                self.write(f"```{{index}} ! {option}\n```\n\n")
             self.write(f"`{term}`\n: {_escape(description)}\n\n")
 
 

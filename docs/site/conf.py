@@ -1,7 +1,10 @@
 """Settings for Sphinx. The site must work offline, so add no extension or font that loads from another host."""
 
+import inspect
+
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
+from sphinx.pycode import ModuleAnalyzer
 
 from docs.site.python_pages import lift_keyword_arguments
 from docs.site.wit_lexer import WitLexer
@@ -32,9 +35,18 @@ html_static_path = ["static"]
 html_css_files = ["manual.css"]
 
 
+def hide_overloads(app: Sphinx, member: object, is_bound: bool) -> None:
+    """Make Sphinx show a function's real signature, since its overloads abbreviate the keywords as `**options`."""
+    if inspect.isfunction(member) and member.__module__.startswith("meshwit"):
+        analyzer = ModuleAnalyzer.for_module(member.__module__)
+        analyzer.analyze()
+        analyzer.overloads.clear()
+
+
 def setup(app: Sphinx) -> None:
     """Adapt Sphinx to the project's docstrings, and register the languages that Pygments lacks."""
     app.connect("autodoc-process-docstring", lift_keyword_arguments, priority=0)  # It must run before napoleon.
+    app.connect("autodoc-before-process-signature", hide_overloads)
     app.add_lexer("csv", TextLexer)
     app.add_lexer("wit", WitLexer)
     app.add_lexer("wit-error", WitLexer)
