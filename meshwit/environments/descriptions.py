@@ -16,7 +16,7 @@ DEFAULT_BYTES_MAX: Final = 2**62
 THIS_PYTHON: Final = "{}.{}{}".format(*sys.version_info[:2], "t" * bool(sysconfig.get_config_var("Py_GIL_DISABLED")))
 FOLDER: Final = "folder"
 SENT_PREFIX: Final = "sent:"
-"""With the hash of its `sent_packages`, this replaces the `folders` of a caller whose device is away."""
+"""This prefix and the hash of the `sent_packages` replace the `folders` of a caller whose device is away."""
 _Word = Annotated[str, msgspec.Meta(pattern=r"\A\w[\w.+!-]*\Z")]
 """Safe in file names and arguments."""
 

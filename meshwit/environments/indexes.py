@@ -26,7 +26,7 @@ _PUBLIC: Final = ("https://pypi.org/simple", "https://pypi.python.org/simple")
 class _Index(NamedTuple):
     url: str
     packages: list[str] | None = None
-    """Those that are assigned to an explicit index, which serves no others."""
+    """The packages that are assigned to an explicit index, which serves no others."""
 
 
 def configured_indexes(project: Path | None = None) -> tuple[str, ...]:

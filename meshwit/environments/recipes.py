@@ -98,7 +98,7 @@ def recipe_for(
 
 
 def package_names(pins: Iterable[PackagePin], requirements: Iterable[str]) -> set[str]:
-    """In canonical form."""
+    """Return the canonical names of these pins and requirements."""
     names = [*(pin.name for pin in pins), *(re.split(r"[^\w.-]", text.strip())[0] for text in requirements)]
     return set(map(canonicalize_name, names))
 

@@ -108,7 +108,7 @@ class InputCheck:
             self.chains.setdefault(trace.process, {})[trace.links] = trace.new
 
     def is_valid(self, trace: CallTrace) -> bool:
-        """False too if a link is missing, because the result that carried it was lost."""
+        """Whether the inputs of a result are unchanged. A link that was lost with another result counts as changed."""
         chain, valid = self.chains.get(trace.process, {}), self._valid_links.get(trace.process, 0)
         while valid < trace.links and valid + 1 in chain and self._are_unchanged(chain[valid + 1]):
             valid += 1

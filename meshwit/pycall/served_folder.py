@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from meshwit.workspace.ahead.call_changes import CallChanges
 
 SENT_BYTES_MAX: Final = 2 * 10**9
-"""For one access. A call that needs more runs where the data is."""
+"""The size limit of one access. A call that needs more runs where the data is."""
 LISTED_BYTES_MAX: Final = 256 * 10**6
-"""For the files of a folder that a call lists, which it may never read."""
+"""The size limit of the files in a folder that a call lists, which it may never read."""
 LISTED_FILES_MAX: Final = 20_000
 
 
@@ -67,7 +67,7 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     seen: Entries
     process: int
     label: str | None = None
-    """For the names of conflicting files, if the task cannot be repeated. With None, a conflict is refused."""
+    """The label in the names of conflicting files, if the task cannot be repeated. With None, a conflict is refused."""
 
 
 FolderQuery: TypeAlias = Describe | Read | Commit
@@ -82,7 +82,7 @@ class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     program: str = ""
     append_only: list[bytes] = []
     locations: list[Location] = []
-    """For `Locate`."""
+    """The result of a `Locate` query."""
 
 
 def stored_contents(entries: Entries) -> list[tuple[str, int]]:

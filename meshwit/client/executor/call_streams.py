@@ -187,7 +187,7 @@ class CallStreams:
         self.queue: JobOptions | None = None
         """Gives the calls a title and a place in the queue."""
         self.sent_python: CallerPython | None = None
-        """That of an absent caller for whom this process stands in. No view can show it."""
+        """The Python of an absent caller for whom this process stands in. No view can show it."""
         self.part_of = ""
         """See `OpenStream`."""
         self._lock = threading.Lock()
@@ -393,7 +393,7 @@ class CallStreams:
         return list(self._codec.decode(header, [bytes(each) for each in buffers]))
 
     def _form_for(self, packed: PackedFunction) -> CallForm:
-        """With a limit, all calls take one form: their stream counts the tasks."""
+        """Choose how a call is sent. Under a task limit all calls take one form, since their stream counts the tasks."""
         if packed.code is not None or self.tasks_max is not None:
             return BY_VALUE
         is_ours = str(getattr(packed.by_reference, "__module__", "")).startswith("meshwit.")

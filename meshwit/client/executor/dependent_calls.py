@@ -36,7 +36,10 @@ def has_futures(arguments: Iterable[Any]) -> bool:
 
 
 class DependentCalls:
-    """Of one executor. Thread-safe. They start on a thread of their own, so a long chain cannot overflow the stack."""
+    """Holds the calls of one executor that wait for futures. It is thread-safe.
+
+    They start on a separate thread, so a long chain cannot overflow the stack.
+    """
 
     def __init__(self) -> None:
         self._changed = threading.Condition()

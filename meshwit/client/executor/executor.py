@@ -55,7 +55,7 @@ Function = str | Callable[..., Any]
 AHEAD_SHARE_MAX: Final = 1 / 16
 """Fraction of memory for arguments that `map` reads ahead from a generator."""
 _SUBMITTED_PER_SLOT: Final = 8
-"""With fewer, the job always seems about to end, so slower devices get nothing. More keep more of Dask's results."""
+"""If this is lower, the job always seems about to end, and slow devices idle. If higher, Dask keeps more results."""
 
 
 class Executor(FuturesExecutor):

@@ -80,7 +80,7 @@ class MapResults:
 
     @property
     def has_ended(self) -> bool:
-        """As of the last `update`. A held map continues by itself."""
+        """Whether the map had ended at the last `update`. A held map continues by itself."""
         return self.job.state not in (None, JobState.HELD)
 
     def update(self) -> list[RecordedItem]:

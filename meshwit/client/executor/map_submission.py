@@ -63,7 +63,7 @@ from meshwit.workspace.path_stamps import hash_content, stamp_code
 CALLS_MAX: Final = 1_000_000
 """All inputs are stored before the first call, so endless ones must be refused."""
 INLINE_TOTAL_BYTES_MAX: Final = 64 * 1024 * 1024
-"""For the calls in the job's specification. Beyond it, all but the shortest are blobs."""
+"""The size limit of the calls in the job's specification. Beyond it, all but the shortest are blobs."""
 KEEP_S: Final = 30 * 86_400.0
 THE_FUNCTION: Final = "the function or a value that it uses"
 _SHORT_BYTES: Final = 200

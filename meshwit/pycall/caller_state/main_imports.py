@@ -48,7 +48,7 @@ class MainImports:
         return self._version
 
     def current(self) -> list[MainImport]:
-        """In the order of the file; empty if none has effects."""
+        """Return the imports in the order of the file, or an empty list if none has effects."""
         self.version()
         return self._imports if _effective(self._imports) else []
 

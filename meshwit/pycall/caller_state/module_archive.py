@@ -24,7 +24,7 @@ from meshwit.pycall.caller_state.state_capture import edited_modules, is_own_fil
 from meshwit.pycall.worker.loaded_code import is_compiled
 
 PACKAGE_BYTES_MAX: Final = 32 * 1024 * 1024
-"""For larger packages, only loaded modules are sent, without data."""
+"""A larger package is sent without its data, and without the modules that are not loaded."""
 BESIDE_MAX: Final = 256
 """A folder with more modules is not treated as the caller's."""
 _TIME: Final = (1980, 1, 1, 0, 0, 0)

@@ -105,7 +105,7 @@ class ModuleEdits:
         return kept, kept.state == state
 
     def _code_of_removed(self, name: str, module: ModuleType) -> ModuleCode:
-        """Raises OSError if neither its code was kept nor a compiled file is left."""
+        """Return the code of a deleted module. Raises OSError if it was not kept, and no compiled file is left."""
         kept = self._kept.get(name)
         if kept is None or kept.spec is not module.__spec__:
             compiled = Path(importlib.util.cache_from_source(str(module.__file__))).read_bytes()

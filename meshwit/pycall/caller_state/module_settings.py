@@ -300,7 +300,7 @@ def _defaults_among(
 
 
 def _is_data(value: Any, own: Container[str], depth: int = 3) -> bool:
-    """False for process-specific or identity-compared values, such as a function registry or sentinel."""
+    """Whether a value means the same in another process, which a function registry or a sentinel does not."""
     kind = type(value)
     if kind in FIXED or kind is range:
         return True

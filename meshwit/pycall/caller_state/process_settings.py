@@ -303,7 +303,7 @@ class ProcessSettings:
             return self._calls
 
     def list_changed(self) -> list[Setting]:
-        """Those that `current` has found."""
+        """Return the changed settings that `current` has found."""
         with self._lock:
             return list(self._changed)
 

@@ -19,7 +19,7 @@ else:
     np = lazy_module("numpy")
 
 VIEWED_BYTES_MIN: Final = 1024 * 1024
-"""For a smaller buffer, a mapping costs as much as a copy."""
+"""Mapping a smaller buffer costs as much as copying it."""
 
 
 class SharedMemory(Protocol):

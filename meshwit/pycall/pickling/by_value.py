@@ -54,7 +54,7 @@ def dumps_by_value(
     buffer_callback: Callable[[Any], object] | None = None,
     reducers: tuple[tuple[type, Callable[[Any], Any]], ...] = (),
 ) -> bytes:
-    """As `pickle.dumps`, with `reducers` for further types. Raises the errors of pickling."""
+    """Pickle a value, with `reducers` for further types. Raises the errors of pickling."""
     file = io.BytesIO()
     pickler = pickler_class((*reducers, *generator_reducers().items()))(
         file, protocol=protocol, buffer_callback=buffer_callback

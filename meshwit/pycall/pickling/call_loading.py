@@ -16,4 +16,4 @@ class CallLoading:
     section: Callable[[], AbstractContextManager[None]] = nullcontext
     """Surrounds the loading of a call. If the call is recalled meanwhile, the block raises `CallWithdrawn`."""
     may_withdraw = False
-    """False on the caller's device, where an argument such as a pipe can be unpickled only once."""
+    """This is false on the caller's device, where an argument such as a pipe can be unpickled only once."""

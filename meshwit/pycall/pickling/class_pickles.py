@@ -146,7 +146,7 @@ def _alias_value(alias: Any) -> Any:
 
 
 def class_reducers() -> dict[type, Callable[[Any], Any]]:
-    """For descriptors and annotations that neither pickle nor cloudpickle can send."""
+    """Return reducers for the descriptors and annotations that neither pickle nor cloudpickle can send."""
     names = "NewType", "ParamSpec", "TypeVarTuple", "TypeAliasType"
     return {
         cached_property: _reduce_cached_property,

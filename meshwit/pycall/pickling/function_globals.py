@@ -107,7 +107,7 @@ def set_context_variable(variable: ContextVar[Any], state: list[object]) -> None
 
 
 def _names_in_annotations(namespace: dict[str, Any]) -> list[str]:
-    """Of the functions, classes and methods that a module defines."""
+    """Return the names in the annotations of the functions, classes and methods that a module defines."""
     kinds = FunctionType | type
     values = (value for value in list(namespace.values()) if issubclass(type(value), kinds))
     owners = [value for value in values if value.__module__ == namespace.get("__name__")]

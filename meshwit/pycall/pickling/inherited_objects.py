@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 
 def inherited_reducers() -> dict[type, Callable[[Any], Any]]:
-    """For the `dispatch_table` that pickles an initializer. The caller keeps the pickled objects alive."""
+    """Return the reducers for pickling an initializer. The caller keeps the pickled objects alive."""
     if not hasattr(reduction, "sendfds"):
         return {}
     modules = ((sys.modules.get(f"multiprocessing.{module}"), names) for module, names in _CLASSES.items())

@@ -52,7 +52,7 @@ def reopened(
 
 
 def reducers() -> dict[type, Callable[[Any], Any]]:
-    """For the `dispatch_table` of a pickler. A caller that has not loaded numpy has no such arrays."""
+    """Return the reducers for memory-mapped arrays. A caller that has not loaded numpy has no such arrays."""
     memmap = getattr(sys.modules.get("numpy"), "memmap", None)
     return {} if memmap is None else {memmap: reduced}
 

@@ -14,7 +14,7 @@ _MARK: Final = _FOREIGN_NAME.encode()
 
 
 def loads(data: bytes, buffers: Iterable[Any] = ()) -> Any:
-    """As `pickle.loads`, but concrete paths become this system's `Path`. Pure paths keep their flavour."""
+    """Load a pickle, in which concrete paths become this system's `Path`. Pure paths keep their flavour."""
     if _MARK in data:
         return _Unpickler(io.BytesIO(data), buffers=buffers).load()
     return pickle.loads(data, buffers=buffers)

@@ -29,6 +29,6 @@ def _reduce(generator: Any) -> Any:
 
 
 def generator_reducers() -> dict[type, Callable[[Any], Any]]:
-    """For the `dispatch_table` of a pickler."""
+    """Return the reducers for random number generators."""
     of_numpy = getattr(sys.modules.get("numpy.random"), "RandomState", random.Random)
     return {random.Random: _reduce, of_numpy: _reduce}

@@ -13,7 +13,7 @@ class SharedTensorError(pickle.PicklingError):
 
 
 def tensor_reducers() -> dict[type, Callable[[Any], Any]]:
-    """For the `dispatch_table` of a pickler; empty unless torch is imported."""
+    """Return the reducers for the storage of tensors. There are none unless torch is imported."""
     module = sys.modules.get("torch.storage")
     if module is None:
         return {}

@@ -35,7 +35,7 @@ from meshwit.workspace.paths import remove_tree
 POLL_S: Final = 0.1
 SYNC_S: Final = 1.0
 REQUEST_S_MAX: Final = 30.0
-"""For a process that has connected to say what it needs."""
+"""The time within which a process that has connected must say what it needs."""
 SYNC_SHARE_MAX: Final = 0.1
 """Share of the time for finding and sending files."""
 

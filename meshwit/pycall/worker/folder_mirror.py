@@ -48,7 +48,7 @@ class FolderAccess:
         return LocalConnection(connection)
 
     def ask(self, query: FolderQuery | CallQuery) -> FolderAnswer:
-        """Raises OSError, and ValueError with the reason for a refusal."""
+        """Send a query and return its result. Raises OSError, and ValueError with the reason for a refusal."""
         self._connection.send(msgspec.msgpack.encode(query))
         while (data := self._connection.receive(3600)) is None:
             pass

@@ -43,7 +43,7 @@ from meshwit.workspace.path_stamps import ABSENT, CallInput, InputKind, stamp_co
 _STATUS_EVENT: Final = "meshwit.status"
 _READS: Final = {_STATUS_EVENT: InputKind.STATUS, "os.listdir": InputKind.LISTING, "os.scandir": InputKind.LISTING}
 _WRITES: Final = {"os.mkdir": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "os.rename": 2}
-"""With the number of leading arguments that are paths."""
+"""The events that change files, each with the number of leading arguments that are paths."""
 _OPAQUE: Final = PROGRAM_EVENTS | {"os.fork", "socket.connect", "socket.sendto", PROGRAM_FILE}
 _CTYPES: Final = ("ctypes.dlopen", "ctypes.dlsym")
 _WATCHED: Final = frozenset({*_READS, *_WRITES, *_OPAQUE, *_CTYPES, "open", "exec", "sqlite3.connect", CALL_BEGINS})

@@ -169,7 +169,7 @@ class OutsidePaths:
         return False
 
     def _compare_temporary(self, use: PathUse, root: str, ask: Locator) -> bool:
-        """As `is_callers`. Claims the path's top entry for the call if only this device will have it."""
+        """Decide `is_callers` for a temporary path. The call claims its top entry if only this device will have it."""
         parts = _parts_below(root, use.path)
         top, is_default = root + "".join(parts[:1]), root in self._temporary
         there = ask(use.path, "temporary" if is_default else "", "/".join(parts) if is_default else "")
@@ -228,7 +228,7 @@ class OutsidePaths:
         return False
 
     def _module_files(self) -> list[str]:
-        """Of the caller's loaded modules."""
+        """Return the files of the caller's loaded modules."""
         if self._modules[0] != len(sys.modules):
             files = {name: _file_of(module) for name, module in sys.modules.copy().items() if name != "__main__"}
             self._modules = len(files) + 1, [file for name, file in files.items() if self._is_own(file, name)]

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 from meshwit.moved_modules import use_released_name
 
 WarningFilter: TypeAlias = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
-"""As in `warnings.filters`, with module and name in place of the category: tasks may never need its package."""
+"""An entry of `warnings.filters` that gives its category by module and name, since tasks may never need its package."""
 HANDLED: Final = "!"
 """Logger name suffix: its own handlers have already seen the record."""
 _given: list[Any] = []

@@ -41,7 +41,7 @@ class UnviewableForeignFileError(ForeignFileError):
 
 
 class ViewedCalls:
-    """For this process.
+    """Connects the calls of this process to the server of its view.
 
     Attributes:
         current: set in a process that runs in a view.
