@@ -89,6 +89,8 @@ def measure(n):
     time.sleep(0.2)
     return place(), sys.version_info[:2], model.scale(int(open("data/x.txt").read()) + n)
 
+# Placement by speed alone kills a first call whenever its duplicate wins, so a device that starts slowly never helps.
+del os.environ["MESHWIT_FILE_VIEW_RECALL"]
 seen, count, deadline = set(), 24, time.monotonic() + 200
 while len(seen) < 3 and time.monotonic() < deadline:
     places, pythons, values = zip(*meshwit.map(measure, range(count)))

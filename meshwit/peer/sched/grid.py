@@ -276,6 +276,8 @@ class GridScheduler:
             del abandoned[item]
         self._forecast.holders.remove(holder)
         self._rates.remove(holder.rate)
+        if self._assignment.start_costs:
+            self._assignment.start_costs.forget(holder)
         return effects + self._scan_all_peers(now)
 
     def heard(self, peer: PeerId, now: float) -> list[Effect]:

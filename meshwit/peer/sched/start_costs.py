@@ -7,7 +7,8 @@ can take longer than the whole job. These rules keep this from delaying the job 
 - **Recall.** An idle peer takes over a batch that has had a slot for a while without a result. Only the worker knows
   whether its first item has really begun, and returns it only if not. So nothing runs twice.
 - **Warm-up.** A peer's first task goes on after it has lost to a duplicate. It may be loading something, and killing
-  its process would make the next task load that again.
+  its process would make the next task load that again. It may also hang, so the warm-up has an end. Each further one
+  lasts twice as long, or a peer that needs more time would load and be killed for ever.
 - **Trial.** A peer that seems too slow to get an item cannot correct that estimate, so it is given one now and then.
 - **Burden.** A peer gets no items while serving their files takes the caller's device longer than running them would.
 """
@@ -17,7 +18,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
@@ -28,14 +29,24 @@ from meshwit.peer.sched.forecast import Forecast
 START_PATIENCE_S: Final = 0.5
 """If lower, batches are recalled on their way to a peer that is ready. If higher, short jobs wait for longer."""
 WARM_UP_S: Final = 60.0
-"""If lower, a peer whose first task loads for longer never helps. If higher, a hung task keeps its slot for longer."""
+"""The length of a peer's first warm-up. If lower, more loading is repeated. If higher, a hung task stays for longer."""
 TRIAL_SPACING: Final = 20.0
 """Idle time before a trial, in tasks of that peer. If lower, a slow peer costs more than a twentieth of the time."""
 REFUTING_RATIO: Final = 3.0
 """A task that is this much shorter refutes an estimate. If lower, tasks of uneven length do so too."""
 BURDEN_TASKS: Final = 2
 """This many tasks in a row make a peer a burden. A single one may just have had a large file."""
+STALL_RATIO: Final = 3.0
+"""The caller's device counts as slower than its estimate once it has had no result for this many tasks.
+
+If lower, one long task there sends items to a burden. If higher, peers stay idle for longer while that device hangs.
+"""
 _PINNED: Final = Reason.ELSEWHERE, Reason.REPEATED, Reason.REQUEUED, Reason.RECALLED
+
+
+class _WarmUp(NamedTuple):
+    ends_at: float
+    length_s: float
 
 
 class StartCosts:
@@ -50,6 +61,12 @@ class StartCosts:
         self._drained_at = -math.inf
         self._costly: dict[Holder, deque[float]] = {}
         self._deferred: list[tuple[float, Drop]] = []
+        self._warm_ups: dict[Holder, _WarmUp] = {}
+
+    def forget(self, holder: Holder) -> None:
+        """Forget a peer that has left the step."""
+        self._costly.pop(holder, None)
+        self._warm_ups.pop(holder, None)
 
     # --- home first ---------------------------------------------------------------------------------------------
 
@@ -67,9 +84,9 @@ class StartCosts:
     def _is_clearly_sooner(self, rival: Holder, home: Holder, now: float) -> bool:
         """Return whether a peer would end an item sooner, even if the estimates are off by their standard error."""
         forecast, rates = self._forecast, self._forecast.rates
-        doubt = math.exp(math.hypot(rates.error_of(rival.rate), rates.error_of(home.rate)))
+        margin = math.exp(math.hypot(rates.error_of(rival.rate), rates.error_of(home.rate)))
         wait_s = forecast.free_at(rival, now)[0] - now + (forecast.config.send_s if rates.measured else 0.0)
-        return wait_s + doubt * forecast.pace_s(rival) < forecast.pace_s(home)
+        return wait_s + margin * forecast.pace_s(rival) < forecast.pace_s(home)
 
     # --- recall -------------------------------------------------------------------------------------------------
 
@@ -113,10 +130,12 @@ class StartCosts:
         # On the caller's device, nothing would discard the files that the losing call writes.
         if holder is None or holder.rate.count or drop.peer == self._home or is_outsider(drop.peer):
             return drop
-        if now >= (due := holder.first_given_at + WARM_UP_S):
-            return drop
+        warm_up = self._warm_ups.get(holder)
+        if warm_up is None or now >= warm_up.ends_at:
+            length_s = 2 * warm_up.length_s if warm_up else WARM_UP_S
+            warm_up = self._warm_ups[holder] = _WarmUp(now + length_s, length_s)
         holder.is_starting = True
-        self._deferred.append((due, drop))
+        self._deferred.append((warm_up.ends_at, drop))
         return TakeBack(drop.peer, drop.items)
 
     @property
@@ -153,7 +172,7 @@ class StartCosts:
         home_s = math.inf
         if home is not None and home.rate.count:
             busy_s = min((now - max(batch.given_at, home.result_at) for batch in home.batches()), default=0.0)
-            home_s = max(self._forecast.pace_s(home), busy_s / REFUTING_RATIO)
+            home_s = max(self._forecast.pace_s(home), busy_s / STALL_RATIO)
         for holder, costs in self._costly.items():
             holder.is_burden = holder is not home and len(costs) == BURDEN_TASKS and min(costs) > home_s
 

@@ -130,6 +130,12 @@ def test_a_first_call_that_loses_to_its_duplicate_still_warms_its_process(count,
     assert caller.map(count, rounds=rounds).done_by["other"] >= 180
 
 
+@pytest.mark.parametrize(("ready_at", "first_s"), [(70.0, 20.0), (0.0, 100.0), (0.0, 200.0)])
+def test_a_device_that_starts_late_or_loads_for_minutes_helps_in_the_end(ready_at, first_s):
+    caller = Caller(home=Device(0.5), other=Device(0.5, ready_at=ready_at, first_s=first_s), duplicates=True)
+    assert caller.map(20, rounds=70).done_by["other"] >= 100
+
+
 def test_a_first_call_that_hangs_is_ended_later():
     scheduler = Caller(home=Device(0.05), other=Device(0.05, first_s=1e6), duplicates=True).map(100).scheduler
     assert [(type(effect), effect.peer) for effect in scheduler.tick(scheduler.next_deadline())] == [(Drop, "other")]
@@ -224,3 +230,12 @@ def test_a_burden_is_used_again_when_the_files_get_smaller():
     caller = Caller(home=Device(0.1), other=(other := Device(0.1, serving_s=0.2))).map(50)
     other.serving_s = 0.0
     assert caller.map(500).done_by["other"] > 200
+
+
+def test_burdens_that_have_left_do_not_delay_the_trial_of_another():
+    others = {f"d{number}": Device(0.1, serving_s=0.2) for number in range(10)}
+    caller = Caller(home=Device(0.1), **others).map(100)
+    for name in list(others)[1:]:
+        caller.scheduler.peer_left(name, caller.now)
+    others["d0"].serving_s = 0.0
+    assert caller.map(200).done_by["d0"] > 60
