@@ -12,11 +12,17 @@ from typing import Final
 import msgspec
 
 from meshwit.environments.caller import package_folders
-from meshwit.environments.descriptions import BuildError, PackagePin, PinnedPackages, PinQuery
+from meshwit.environments.descriptions import BuildError, CallerPython, PackagePin, PinnedPackages, PinQuery
 from meshwit.environments.inventory import Inventory, inventory_of
 
 _METADATA: Final = ("METADATA", "PKG-INFO", "RECORD", "WHEEL", "INSTALLER", "direct_url.json", "top_level.txt")
 _WHEELS: Final = "wheels.json"
+
+
+def pin_portable(python: CallerPython, modules: Iterable[str]) -> list[PackagePin]:
+    """Return the packages that these modules of a caller on this device need, as far as they can become wheels."""
+    pinned = inventory_of(python.folders).pin_packages(modules, python.declared.requirements, {})
+    return [pin for pin in pinned.pins if pin.tags]
 
 
 def list_lacking(pins: Iterable[PackagePin]) -> list[str]:
@@ -40,6 +46,18 @@ def pack_metadata(inventory: Inventory, wheels: Mapping[str, tuple[str, int]]) -
                 entry = zipfile.ZipInfo(f"{package.info.name}/{file.name}")
                 archive.writestr(entry, file.read_bytes(), zipfile.ZIP_DEFLATED, 1)
     return packed.getvalue()
+
+
+def add_wheels(packed: memoryview, wheels: Mapping[str, tuple[str, int]]) -> bytes:
+    """Return a copy of an archive from `pack_metadata` that also lists these wheels."""
+    extended = io.BytesIO()
+    with zipfile.ZipFile(io.BytesIO(packed)) as source, zipfile.ZipFile(extended, "w") as target:
+        for entry in source.infolist():
+            content = source.read(entry)
+            if entry.filename == _WHEELS:
+                content = msgspec.json.encode({**msgspec.json.decode(content), **wheels}, order="sorted")
+            target.writestr(entry, content, compresslevel=1)
+    return extended.getvalue()
 
 
 def pin_sent(packed: memoryview, query: PinQuery) -> PinnedPackages:

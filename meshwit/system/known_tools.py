@@ -85,7 +85,7 @@ SESSION_VARIABLES: Final = KnownNames(
     GPG_AGENT_INFO, SSH_AGENT_PID, SSH_AUTH_SOCK, SSH_CLIENT, SSH_CONNECTION, SSH_TTY, GIT_ASKPASS, SHELL_SESSION_ID,
     WSL_INTEROP, WT_SESSION, XDG_VTNR, XDG_SEAT, XDG_ACTIVATION_TOKEN, XDG_SESSION_*, DBUS_*, DIRENV_*, ALACRITTY_*,
     ATUIN_*, GHOSTTY_*, GNOME_TERMINAL_*, KITTY_*, KONSOLE_*, *P9K_*, STARSHIP_*, TERMINATOR_*, TILIX_ID, VSCODE_*,
-    WEZTERM_*, ZELLIJ*, MESHWIT_*""",
+    WEZTERM_*, ZELLIJ*, JPY_*, MESHWIT_*""",
 )
 SHELL_SETTINGS: Final = KnownNames(
     "Variables with which a shell does more than its command shows.",
@@ -162,3 +162,32 @@ DEVICE_REPORTERS: Final = KnownTools(
     "df, free, hostname, lscpu, nvidia-smi, ps, uptime",
 )
 UNSEEN_EXAMINERS: Final = KnownTools("Tools whose requests bypass a view. Their runs are not cached.", "stat --c* (*)")
+
+# --- native code in named maps ---------------------------------------------------------------------------------------
+
+OBSERVABLE_PACKAGES: Final = KnownNames(
+    "Python packages whose native code only computes, or reads in ways that a named map observes without a view.",
+    """PIL, bottleneck, charset_normalizer, contourpy, joblib, kiwisolver, llvmlite, markupsafe, matplotlib, meshwit,
+    msgspec, numba, numexpr, numpy, orjson, pandas, psutil, pyarrow, pydantic_core, regex, scipy, skimage, sklearn,
+    statsmodels, threadpoolctl, torch, yaml""",
+)
+OPAQUE_MODULES: Final = KnownNames(
+    "The exceptions within those packages and Python's standard library.",
+    "_dbm, _gdbm, _tkinter, pyarrow._fs, pyarrow._flight",
+)
+COMPUTING_LIBRARIES: Final = KnownNames(
+    "Libraries that those packages load with `ctypes`, and that only compute.",
+    """*openblas*, libblas.*, libblis.*, libflexiblas*, *mkl_rt*, libgomp*, libiomp*, libomp[.-]*, vcomp*, *tbb.*,
+    tbb12.*, vcruntime*, msvcp*, libtorch*, libllvmlite.*, libcuda*, libcublas*, libcudnn*, libnvrtc*, libnvjitlink*,
+    libnvidia-ml.*""",
+)
+SYSTEM_LIBRARIES: Final = KnownNames(
+    "Libraries of the system, of which only the following functions are known to read no input.",
+    "libc.*, libc-*, libsystem.*, libpython3*, python?dll, python3*, kernel32*, psapi*, ucrtbase*",
+)
+PROCESS_FUNCTIONS: Final = KnownNames(
+    "Functions with which libraries examine or set up their own process.",
+    """Py*, _Py*, dl_iterate_phdr, _dyld_*, gnu_get_libc_version, malloc_*, _heapmin, sysctlbyname, AddDllDirectory,
+    CloseHandle, CreateToolhelp32Snapshot, EnumProcessModules*, GetCurrentProcess, GetLastError, GetLogicalProcessor*,
+    GetModuleFileName*, LoadLibrary*, Module32*, OpenProcess, SetErrorMode""",
+)

@@ -8,10 +8,12 @@ import sys
 
 import pytest
 
+from tests.environments.packages import install_from_folder
 from tests.file_view.user_hosts import desk_of
 from tests.jobs import test_life_cycle as events
 from tests.jobs.job_kinds import JobKind, read_files
 from tests.jobs.laptop_mesh import OPTIONS, TOMORROW, LaptopMesh
+from tests.mesh.devices import wait_for
 
 pytestmark = pytest.mark.long
 PROGRAM = """
@@ -159,3 +161,34 @@ def test_a_scheduled_map_that_needs_its_submitter_says_so(place, parts):
     assert "may be switched off" not in submitted.stderr and "keep this device on" in submitted.stderr
     pending = f"""python -c 'import meshwit; print(meshwit.fetch_items("{shell.folder.name}").pending)'"""
     assert json.loads(shell(pending).stdout) == list(range(kind.count))
+
+
+ATTACHED = """
+import os, sys, time, meshwit
+sys.path.append("site-packages")
+import lab
+
+def scale(n):
+    while n > 1 and os.path.exists("/proc/" + os.environ["PEER"]):
+        time.sleep(0.2)
+    return n * lab.GAIN
+
+meshwit.map(scale, range(6), name="attached")
+print(next(job.id for job in meshwit.jobs() if job.state == "running"))
+"""
+
+
+@pytest.mark.parametrize("size", [10, 6 * 10**6], ids=["at once", "later"])
+def test_an_attached_map_takes_its_packages_along(desk, mesh, size):
+    shell = mesh.shell()
+    install_from_folder(shell.folder / "site-packages", "lab", "1.0", code=f"GAIN = 100  # {'x' * size}")
+    (shell.folder / "main.py").write_text(ATTACHED)
+    desk.give(shell.folder)
+    job = shell(f"PEER={mesh.laptop.peer.pid} python main.py").stdout.strip()
+    wait_for(lambda: mesh.laptop.get(f"jobs/{job}/sending")["stored"], "a standby")
+    if size > 10**6:
+        wait_for(lambda: "is_late" in mesh.box.get(f"jobs/{job}/delivery")["terms"], "the wheels", patience_s=120)
+    mesh.switch_off()
+    mesh.wait_for_state(job, "completed", mesh.box)
+    fetched = mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job))
+    assert json.loads(fetched.stdout)["values"] == [0, 100, 200, 300, 400, 500]

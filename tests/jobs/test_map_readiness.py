@@ -35,6 +35,7 @@ def reading(*calls, is_viewed=True, **more):
         (WHOLE, reading(b"/data/0", b"/data/1"), "no", "no"),
         (WHOLE, reading(b"")._replace(private=frozenset([b"/key"])), "no", "no"),
         (WHOLE, reading(b"", uses_service=True), "no", "no"),
+        (WHOLE, reading(b"", unobserved="native code (h5py)"), "no", "no"),
         (WHOLE, reading(b"", needs_view="starts a program"), "yes", "no"),
         (WHOLE, reading(b"", is_viewed=False), "no", "yes"),
     ],

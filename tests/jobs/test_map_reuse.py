@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import pickle
 import textwrap
+import uuid
 
 import pytest
 
@@ -21,6 +22,7 @@ def token():
 def show(results):
     print(json.dumps(list(results)), flush=True)
 """
+NEW_TERMINAL = "TMUX_PANE=%7 WINDOWID=42 GPG_TTY=/dev/pts/9 SSH_TTY=/dev/pts/9 TERM=screen SHLVL=5 JPY_PARENT_PID=9"
 FORMATS = {
     "parquet": (
         "pandas",
@@ -78,7 +80,7 @@ def test_a_map_over_100_files_computes_only_what_is_missing_or_changed(caller, d
             time.sleep(0.15)
             return formats.read(path), token()
         results = meshwit.map(total, sorted(glob.glob("data/*")), name="{name}")
-        if "CRASH" in os.environ:
+        if os.path.exists("../crash"):
             while len(meshwit.fetch_items("{name}").values) < 80:
                 time.sleep(0.1)
             meshwit.attach("{name}").cancel()
@@ -86,8 +88,8 @@ def test_a_map_over_100_files_computes_only_what_is_missing_or_changed(caller, d
             os._exit(9)
         show(results)
     """
-    finished = len(caller.run(source, "CRASH=1", code=9))
-    assert len(caller.run(source)) == 100 - finished <= 20
+    finished = len(caller.run(source, "touch ../crash;", code=9))
+    assert len(caller.run(source, f"rm ../crash; {NEW_TERMINAL}")) == 100 - finished <= 20
     assert caller.values == list(range(1, 101))
     assert caller.run(source, """python -c 'import formats; formats.write("data/01", 500)';""") == [1]
     assert caller.values == [1, 501, *range(3, 101)] and "data/01" in caller.messages
@@ -126,7 +128,7 @@ def test_a_compiled_function_is_recognised(caller):
         show(meshwit.map(lambda n: (scale(n), token()), range(3), name="numba", requires="home"))
     """
     caller.run(source)
-    assert caller.run("\n" + source, "UNRELATED=1") == []
+    assert caller.run("\n" + source, NEW_TERMINAL) == []
     caller.run(source.replace("2 * n", "3 * n"))
     assert caller.values == [0, 3, 6]
 
@@ -236,5 +238,91 @@ def test_values_are_saved_even_if_some_files_cannot_be(caller):
         show(meshwit.map(lambda n: pathlib.Path(f"../{n}").write_text("abc"), [1], name="above", detach=True).result())
     """
     assert caller.print(source) == [3]
-    assert "outside" in caller.shell("meshwit result above --out copy", 1).stderr
+    fetched = caller.shell("meshwit result above --out copy")
+    assert fetched.stdout == "3\n" and "outside" in fetched.stderr
+    assert json.loads(caller.shell("meshwit result above --out copy --json").stdout)["values"] == [3]
     assert [pickle.loads(file.read_bytes()) for file in caller.shell.folder.glob("copy/*.pickle")] == [[3]]
+
+
+@pytest.mark.parametrize(("name", "place"), [("RATE", "home"), ("RATE", "not home"), ("WINDOW", "home")])
+def test_variables_that_only_native_code_reads_count(caller, name, place):
+    source = f"""
+        import ctypes
+        def read(n):
+            getenv = ctypes.CDLL(None).getenv
+            getenv.restype = ctypes.c_char_p
+            return int(getenv(b"{name}")), token()
+        show(meshwit.map(read, [1], name="{name} {place}", requires="{place}"))
+    """
+    caller.run(source, f"{name}=1")
+    assert caller.run(source, f"{name}=1 {NEW_TERMINAL}") == []
+    caller.run(source, f"{name}=2")
+    assert caller.values == [2] and name in caller.messages
+
+
+def test_the_search_path_of_a_subprocess_counts(caller):
+    source = 'show(meshwit.map(lambda n: os.popen("tool").read(), [1], name="path", requires="home"))'
+    caller.shell("for n in a b; do mkdir $n; echo printf $n > $n/tool; chmod +x $n/tool; done")
+    assert [caller.print(source, f"PATH=$PWD/{name}:$PATH") for name in "ab"] == [["a"], ["b"]]
+
+
+SERVER = """
+import ctypes, socket, struct, subprocess, threading
+server = socket.create_server((HOST, 8123))
+def serve():
+    while True:
+        server.accept()[0].send(open("answer", "rb").read())
+threading.Thread(target=serve, daemon=True).start()
+def ask_natively(n):
+    libc, byte = ctypes.CDLL(None), ctypes.c_char()
+    address = struct.pack("HH4s8x", socket.AF_INET, socket.htons(8123), socket.inet_aton(HOST))
+    libc.connect(descriptor := libc.socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, len(address))
+    libc.read(descriptor, ctypes.byref(byte), 1)
+    return int(byte.value)
+def ask_by_program(n):
+    return int(subprocess.check_output(["bash", "-c", f"cat < /dev/tcp/{HOST}/8123"]))
+"""
+
+
+def make_server(desk, *, is_loopback):
+    return f"HOST = '{'127.0.0.1' if is_loopback else desk.devices[0].host.address}'{SERVER}"
+
+
+@pytest.mark.parametrize(
+    ("function", "place"), [("ask_natively", "home"), ("ask_natively", "not home"), ("ask_by_program", "home")]
+)
+def test_responses_that_python_does_not_see_are_not_reused(caller, desk, function, place):
+    source = make_server(desk, is_loopback=place == "home")
+    source += f'show(meshwit.map({function}, [1], name="{function} {place}", requires="{place}"))'
+    assert [caller.print(source, f"echo {number} > answer;") for number in (1, 2)] == [[1], [2]]
+
+
+@pytest.mark.parametrize(
+    ("is_loopback", "before", "reason"),
+    [(True, "", "a server"), (False, "", "a server"), (True, "MESHWIT_FILE_VIEW=off", "native code")],
+)
+def test_a_detached_map_needs_the_device_of_its_server(caller, desk, is_loopback, before, reason):
+    source = make_server(desk, is_loopback=is_loopback)
+    source += "meshwit.map(lambda n: time.sleep(ask_natively(n)), range(500), detach=True).cancel(); show([])"
+    caller.print(source, f"echo 1 > answer; {before}")
+    assert "keep this device on" in caller.messages and reason in caller.messages
+
+
+def test_files_in_shared_memory_count(caller):
+    file = f"/dev/shm/{uuid.uuid4().hex}"
+    source = f'show(meshwit.map(lambda n: os.popen("cat {file}").read(), [1], name="memory", requires="home"))'
+    try:
+        assert caller.print(source) == [""]
+        assert [caller.print(source, f"printf {letter} > {file};") for letter in "ab"] == [["a"], ["b"]]
+    finally:
+        caller.shell(f"rm -f {file}")
+
+
+def test_libraries_that_use_ctypes_allow_reuse_without_a_view(caller):
+    source = """
+        def fit(n):
+            import sklearn.cluster
+            return sklearn.cluster.KMeans(1).fit([[0], [n]]).inertia_, token()
+        show(meshwit.map(fit, [2], name="clusters", requires="home"))
+    """
+    assert [caller.run(source, "MESHWIT_FILE_VIEW=off") for _ in range(2)] == [[0], []]

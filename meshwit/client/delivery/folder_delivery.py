@@ -28,6 +28,10 @@ REPEATS_AT_ONCE: Final = 6000
 """More items would not fit into one request."""
 
 
+class PartialExportError(CommandError):
+    """Reports that the files of a job were written to another folder, except some that only its submitter gets."""
+
+
 def read_sets(job: RecordedJob) -> Iterator[ChangeSet]:
     """The change sets of a job until it has ended; some may come twice. Raises PeerError and ValueError."""
     for _, record in job.read_records(changes=True, on_wait=lambda: None):
@@ -91,4 +95,4 @@ def _export(job: RecordedJob, out: Path, on_run: Callable[[RecordedRun], None]) 
     if missing:
         files = f"{count_text(len(missing), 'file')}, such as {display_path(missing[0])}"
         message = f"written, except for what is outside the job's folder or was too large to record: {files}"
-        raise CommandError(message, home, ExitCode.FAILED)
+        raise PartialExportError(message, home, ExitCode.FAILED)

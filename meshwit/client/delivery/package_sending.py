@@ -11,7 +11,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.environments.descriptions import CallerPython
 from meshwit.environments.inventory import inventory_of
 from meshwit.environments.repacking import write_wheel
-from meshwit.environments.sent_packages import pack_metadata
+from meshwit.environments.sent_packages import pack_metadata, pin_portable
 from meshwit.files.blob_store import BlobStore
 from meshwit.peer.delivery.stored_callers import PackageSurvey
 
@@ -25,7 +25,7 @@ def store_packages(
         view_arch: see `PackageSurvey`.
     """
     inventory, wheels = inventory_of(python.folders), {}
-    pins = [pin for pin in inventory.pin_packages(modules, python.declared.requirements, {}).pins if pin.tags]
+    pins = pin_portable(python, modules)
     survey = msgspec.to_builtins(PackageSurvey(python.version, pins, view_arch))
     for name in peer.call("lacking-packages", list[str], survey) if pins else ():
         wheel = store.put_written(partial(write_wheel, inventory.packages[name]))

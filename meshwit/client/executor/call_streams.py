@@ -393,7 +393,7 @@ class CallStreams:
         return list(self._codec.decode(header, [bytes(each) for each in buffers]))
 
     def _form_for(self, packed: PackedFunction) -> CallForm:
-        """Choose how a call is sent. Under a task limit all calls take one form, since their stream counts the tasks."""
+        """Choose how a call is sent. Under a limit all calls take one form, since their stream counts the tasks."""
         if packed.code is not None or self.tasks_max is not None:
             return BY_VALUE
         is_ours = str(getattr(packed.by_reference, "__module__", "")).startswith("meshwit.")

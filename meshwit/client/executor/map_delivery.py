@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.client import console
-from meshwit.client.delivery.folder_delivery import deliver_folder, list_notes
+from meshwit.client.delivery.folder_delivery import PartialExportError, deliver_folder, list_notes
 from meshwit.client.delivery.recorded_job import POLL_S, RecordedItem, RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.map_results import MapResults, has_succeeded, read_trace
@@ -29,7 +29,10 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
     """Write the files of a map's calls, if its folder was sent ahead."""
     if job.terms.manifest is None:
         return
-    deliver_folder(job, out)
+    try:
+        deliver_folder(job, out)
+    except PartialExportError as error:  # the result of a map is its values, which must still be reported
+        console.say(sanitize(f"the files were {error.message}; {error.hint}"))
     if out is not None:
         traces = map(read_trace, filter(has_succeeded, _read(job).items.values()))
         written = {path for trace in traces for path in trace.written if not os.path.isabs(path)}

@@ -25,6 +25,7 @@ from meshwit.peer.delivery.job_secrets import read_private_parts
 from meshwit.pycall.call_inputs import InputCheck
 from meshwit.pycall.pickling.fingerprints import adopt_sent_classes
 from meshwit.system import SYSTEM
+from meshwit.system.known_tools import SESSION_VARIABLES
 from meshwit.workspace.path_stamps import CallInput, InputKind, hash_content, stamp_code, stamp_path
 
 EARLIER_MAX: Final = 5
@@ -133,7 +134,12 @@ class EarlierMap:
 
     def _list_changed_variables(self) -> list[str]:
         names = sorted({*(self._variables or ()), *self._current_variables})
-        return [name for name in names if not (describes_session(name) or self._has_same_variable(name))]
+        changed = (name for name in names if not (describes_session(name) or self._has_same_variable(name)))
+        return [name for name in changed if not self._is_of_terminal(os.fsencode(name))]
+
+    def _is_of_terminal(self, name: bytes) -> bool:
+        """Whether this is a session variable that the code does not name. The run cache ignores those too."""
+        return SESSION_VARIABLES.matches(name) and not self._submission.mentions(name)
 
     def _has_same_variable(self, name: str) -> bool:
         return self._variables is not None and self._variables.get(name) == self._current_variables.get(name)

@@ -34,6 +34,7 @@ from meshwit.environments.caller import describe_caller, source_packages
 from meshwit.environments.descriptions import BUILDS_ENVIRONMENTS, THIS_PYTHON
 from meshwit.environments.inventory import inventory_of
 from meshwit.environments.loaded_files import pack_loaded_files
+from meshwit.environments.sent_packages import pin_portable
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.runtime.command_dependencies import Retracer
@@ -140,6 +141,11 @@ class MapSubmission:
         self.installed = [package.info.name for package in packages]
         self.installed += [package.pin.digest for package in packages if package.read("direct_url.json")]
 
+    def mentions(self, word: bytes) -> bool:
+        """Whether a word occurs in the function or in the caller's loaded modules."""
+        modules = (data for name, data in self.archived.items() if _module_name(name) in sys.modules)
+        return any(word in code for code in (self._code.read(), *modules))
+
     def _add_call(self, label: str, arguments: tuple[Any, ...]) -> None:
         limit = INLINE_BYTES_MAX if self._inline_bytes < INLINE_TOTAL_BYTES_MAX else _SHORT_BYTES
         head, buffers = pack_call(PackedFunction(), arguments, {})
@@ -227,6 +233,7 @@ class MapSubmission:
             program=msgspec.structs.replace(self._program, loaded_files=pack_loaded_files() if view else b""),
             view=view,
             packages=packages[0][0],
+            deferred=pin_portable(self._python, self._imports) if view_arch else [],
             reused=results[0][0] if results else "",
             function=self.function,
             calls=self.calls,

@@ -67,6 +67,8 @@ def _find_device_use(first: FirstCalls, *, has_views: bool) -> str:
             return "its calls must work in the folder itself"
         if report.needs_view and not has_views:
             return f"a call {report.needs_view}, which may not work there without a file view"
+        if report.unobserved:
+            return f"a call uses {report.unobserved}, and meshwit cannot see whether that needs this device"
     return ""
 
 

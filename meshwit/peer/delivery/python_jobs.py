@@ -24,6 +24,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.json_routes import post_route
 from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.first_calls import ReportReader, locate_reports
+from meshwit.peer.delivery.late_packages import AT_ONCE_BYTES_MAX, LatePackages
 from meshwit.peer.delivery.map_readiness import FirstCalls, find_map_obstacle
 from meshwit.peer.delivery.readiness import Obstacle
 from meshwit.peer.delivery.stored_callers import PackageSurvey, ReusedResults, StoredCaller
@@ -52,6 +53,7 @@ class PythonJobs:
         self._engine, self._private = engine, deliveries.private
         self._deliveries = deliveries
         self._readers: WeakKeyDictionary[RunningJob, ReportReader] = WeakKeyDictionary()
+        self._late_packages = LatePackages(engine, deliveries.sending, self.survey_packages)
         deliveries.find_map_obstacle = self._find_obstacle
         deliveries.folders.on_open.append(self._restore_caller)
         self.routes = [post_route("lacking-packages", PackageSurvey, PythonJobs.survey_packages, self.survey_packages)]
@@ -72,11 +74,13 @@ class PythonJobs:
     async def _list_lacking(self, peer: PeerId, survey: PackageSurvey) -> list[str]:
         if not self._engine.mesh.is_own(peer):
             raise PeerError("that device has another owner")
-        if survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch):
+        lacking = [pin.name for pin in survey.pins]
+        if survey.python == THIS_PYTHON:
+            lacking = await asyncio.to_thread(_sent_packages.list_lacking, survey.pins)
+        has_view = survey.view_arch and not explain_copying(self._engine.capabilities, survey.view_arch)
+        if has_view and sum(pin.size for pin in survey.pins if pin.name in lacking) > AT_ONCE_BYTES_MAX:
             return []
-        if survey.python != THIS_PYTHON:
-            return [pin.name for pin in survey.pins]
-        return list(await asyncio.to_thread(_sent_packages.list_lacking, survey.pins))
+        return lacking
 
     def _load_caller(self, spec: JobSpec) -> StoredCaller | None:
         terms = spec.delivery
@@ -98,6 +102,8 @@ class PythonJobs:
             program = _describe_absent(program, caller, setup)
         elif setup is not None and caller.files is not None:
             program = replace(program, trace=os.fsencode(setup.trace or ""), report=os.fsencode(locate_reports(setup)))
+        elif caller.deferred:
+            self._late_packages.watch(running, spec, caller)
         running.calling = program
         presence = CallerPresence.PRESENT if is_present else CallerPresence.ABSENT
         self._engine.leader_service.apply(running.leader, _set_caller, presence)

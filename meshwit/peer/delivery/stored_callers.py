@@ -41,6 +41,7 @@ class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
         reused: the hash of its `ReusedResults`; may be empty.
         files: None unless its folder was sent ahead.
         view: that of `program`. It is stored apart, or a leader of version 0.1.2 would serve its own disk in it.
+        deferred: the packages that devices with views may still lack; see `late_packages`.
     """
 
     program: CallerContext
@@ -48,13 +49,15 @@ class StoredCaller(msgspec.Struct, frozen=True, kw_only=True):
     reused: str
     files: MapFiles | None = None
     view: CallerView | None = None
+    deferred: list[PackagePin] = []
 
 
 class PackageSurvey(msgspec.Struct, frozen=True):
     """Asks which packages of a caller with this Python version its owner's other devices lack.
 
     Attributes:
-        view_arch: if set, the caller stays to serve views, so a device with views and this processor lacks none.
+        view_arch: if set, the caller stays to serve views, so a device with views and this processor can wait for large
+            packages; see `late_packages`.
     """
 
     python: str

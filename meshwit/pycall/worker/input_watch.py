@@ -1,7 +1,8 @@
 """Observes the files and variables that the calls of a named map use in this process; see `call_inputs`.
 
-In a file view, the view reports the files, whichever code has used them. Without one, only Python's audit events do, so
-a call that loads unknown native code or starts a program has unknown inputs.
+In a file view, the view reports the files and TCP connections, whichever code has used them. Nothing reports `getenv`,
+so a call that loads opaque code or starts a program depends on all variables. Without a view there are only Python's
+audit events, so such a call has unknown inputs.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
 from meshwit.pycall.worker.call_reports import CallReports
 from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, USES, ForeignFileError, ForeignFiles, asks_for_itself
-from meshwit.pycall.worker.opaque_code import ExtensionScan, is_device_probe, is_opaque_ctypes_use, is_skipped_variable
+from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_library
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
@@ -98,18 +99,26 @@ class InputWatch:
         if ForeignFiles.current is None and self._view is None:
             native_files.install()
         sys.addaudithook(self._audit)
+        self._watch_variables()
+
+    def _watch_variables(self) -> None:
         environ: Any = os._Environ
         lookup, iterate = environ.__getitem__, environ.__iter__
+        # Copying the environment looks up the very strings that listing it has made. The listing covers those, and
+        # noting them by name would make the variables of the terminal count.
+        listed: dict[str | bytes, str | bytes] = {}
 
         def read_variable(variables: object, name: str | bytes) -> Any:
-            if self._is_active and not (describes_session(os.fsdecode(name)) or is_skipped_variable(os.fsdecode(name))):
+            if self._is_active and listed.get(name) is not name and not describes_session(os.fsdecode(name)):
                 self._read[InputKind.VARIABLE, os.fsdecode(name)] = ABSENT
             return lookup(variables, name)
 
         def list_variables(variables: object) -> Any:
-            if self._is_active and not is_skipped_variable(""):
+            names = list(iterate(variables))
+            if self._is_active:
                 self._read[InputKind.VARIABLE, ""] = ABSENT
-            return iterate(variables)
+                listed.update((name, name) for name in names)
+            return iter(names)
 
         environ.__getitem__, environ.__iter__ = read_variable, list_variables
 
@@ -147,6 +156,8 @@ class InputWatch:
         """Give the inputs of the call that has just ended to the ledger, and return its outputs."""
         self.pause()
         with self._unobserved():
+            for package in self._extensions.find_new():
+                self._note_opaque(package)
             if self._view is None:
                 self._note_unobservable()
             elif any(map(sys.modules.__contains__, _SPAWNERS)):
@@ -157,17 +168,33 @@ class InputWatch:
                 self._view.stamps = b""
                 inputs.update(self._select_viewed(stamps))
                 outputs += [self._describe(kind, os.fsdecode(path), stamp) for kind, path, stamp in stamps.outputs]
+                if stamps.servers:
+                    inputs.add(CallInput(InputKind.UNKNOWN, b""))
+                if self._reports is not None:
+                    self._reports.note_servers(stamps.servers)
             if self._reports is not None:
                 self._reports.end_call(inputs)
         self._examined = set()
         self._ledger.add_call(named, inputs)
         return outputs
 
+    def _note_opaque(self, package: str) -> None:
+        if self._view is None:
+            self._read[InputKind.UNKNOWN, package] = ABSENT
+        else:
+            self._read[InputKind.VARIABLE, ""] = ABSENT
+        if self._reports is not None:
+            self._reports.note_opaque(f"native code ({package})")
+
+    def _note_ctypes(self, library: Any, function: object = "") -> None:
+        """Note the loading of a library, given its path, or the lookup of a function, given the loaded library."""
+        path = getattr(library, "_name", "?") if function else library
+        if is_opaque_library(os.fsdecode(path or ""), str(function)):
+            self._note_opaque("ctypes")
+
     def _note_unobservable(self) -> None:
         if any(map(sys.modules.__contains__, _SPAWNERS)):
             self._read[InputKind.UNKNOWN, ""] = ABSENT
-        for package in self._extensions.find_new():
-            self._read[InputKind.UNKNOWN, package] = ABSENT
         for path in self._mentioned - self._written - self._appended:  # for native code that raises no events
             if os.path.isfile(path):
                 self._note_read(InputKind.CONTENT, path)
@@ -214,11 +241,8 @@ class InputWatch:
             return
         if ForeignFiles.current is not None and ForeignFiles.current.is_busy:
             return
-        if event in PROGRAM_EVENTS and is_device_probe():
-            return
         if event in _CTYPES:
-            if self._view is None and is_opaque_ctypes_use():
-                self._read[InputKind.UNKNOWN, "ctypes"] = ABSENT
+            self._note_ctypes(*arguments)
         elif event == "exec" or not asks_for_itself():
             with self._unobserved():
                 if event == CALL_BEGINS and not self._has_called:
@@ -236,6 +260,8 @@ class InputWatch:
 
     def _leave_to_view(self, event: str, arguments: tuple[Any, ...]) -> bool:
         """Return whether the view reports the files of an event, and if so note what it does not see."""
+        if event in PROGRAM_EVENTS:  # another search path may lead to another program
+            self._read[InputKind.VARIABLE, "PATH"] = ABSENT
         if event in PROGRAM_EVENTS or event == "os.fork":
             self._note_child()
             return True

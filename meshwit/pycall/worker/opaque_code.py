@@ -1,25 +1,18 @@
-"""Finds native code that may read files or servers without an audit event, which rules out reusing its results."""
+"""Finds opaque code: native code that may read files, variables or servers without an audit event."""
 
 from __future__ import annotations
 
 import inspect
+import os
 import sys
 from importlib.machinery import EXTENSION_SUFFIXES
-from types import FrameType
 from typing import Final
 
-_LIBRARIES: Final = """
-    PIL bottleneck charset_normalizer contourpy joblib kiwisolver llvmlite markupsafe matplotlib meshwit
-    msgspec numba numexpr numpy orjson pandas psutil pyarrow pydantic_core regex scipy skimage sklearn statsmodels
-    threadpoolctl torch yaml
-"""
-OBSERVABLE: Final = sys.stdlib_module_names | set(_LIBRARIES.split())
-"""Packages whose native code only computes, or reads through Python or through `native_files.OPENERS`."""
-_OPAQUE_PARTS: Final = frozenset({"_dbm", "_gdbm", "_tkinter", "pyarrow._fs", "pyarrow._flight"})
-"""The exceptions within those packages."""
-_HOOKS: Final = "meshwit.pycall.worker"
-_LOADERS: Final = ("ctypes", "numpy.ctypeslib", "torch._ops", _HOOKS)
-"""Modules that load a library for their caller, and the audit hook."""
+from meshwit.system import known_tools
+
+_PACKAGES: Final = frozenset(map(os.fsdecode, known_tools.OBSERVABLE_PACKAGES.entries))
+_OBSERVABLE: Final = sys.stdlib_module_names | _PACKAGES
+_OPAQUE_PARTS: Final = frozenset(map(os.fsdecode, known_tools.OPAQUE_MODULES.entries))
 
 
 class ExtensionScan:
@@ -37,29 +30,15 @@ class ExtensionScan:
         # An ordinary attribute lookup would load a lazy module. Extensions may be listed under other names too.
         specs = [inspect.getattr_static(module, "__spec__", None) for module in new]
         native = {spec.name for spec in specs if str(getattr(spec, "origin", "")).endswith(tuple(EXTENSION_SUFFIXES))}
-        return ({name.partition(".")[0] for name in native} - OBSERVABLE) | (_OPAQUE_PARTS & self._seen)
+        return ({name.partition(".")[0] for name in native} - _OBSERVABLE) | (_OPAQUE_PARTS & self._seen)
 
 
-def is_opaque_ctypes_use() -> bool:
-    """Whether the `ctypes` call that is being audited comes from a package that is not observable."""
-    return _find_caller(_LOADERS).partition(".")[0] not in OBSERVABLE
-
-
-def is_device_probe() -> bool:
-    """Whether the program that is being audited is one by which the standard library examines the device."""
-    return _find_caller(("subprocess", _HOOKS)) in ("platform", "ctypes.util")
-
-
-def is_skipped_variable(name: str) -> bool:
-    """Whether a library merely passes over the variable that is being read, while it looks for its own."""
-    return _find_caller(("collections.abc", _HOOKS)) == "numba.core.config" and not name.startswith("NUMBA_")
-
-
-def _find_caller(passed: tuple[str, ...]) -> str:
-    """Return the innermost running module whose name has none of these beginnings; empty if there is none."""
-    frame: FrameType | None = sys._getframe()
-    while frame is not None:
-        if not (module := str(frame.f_globals.get("__name__"))).startswith(passed):
-            return module
-        frame = frame.f_back
-    return ""
+def is_opaque_library(path: str, function: str = "") -> bool:
+    """Whether a library that `ctypes` loads, or one of its functions, is opaque. The process itself has no `path`."""
+    name = os.fsencode(os.path.basename(path).lower())
+    if not name or known_tools.SYSTEM_LIBRARIES.matches(name):
+        return bool(function) and not known_tools.PROCESS_FUNCTIONS.matches(os.fsencode(function))
+    if known_tools.COMPUTING_LIBRARIES.matches(name):
+        return False
+    folders = (folder for package in _PACKAGES for folder in getattr(sys.modules.get(package), "__path__", ()))
+    return not path.startswith(tuple(os.path.join(folder, "") for folder in folders))

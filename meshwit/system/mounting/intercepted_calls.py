@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.system.mounting.launcher import CONNECT, PTRACE_TRACEME
-from meshwit.system.mounting.local_services import read_service_port
+from meshwit.system.mounting.local_services import TcpServer, read_server
 
 _REQUEST: Final = struct.Struct("=QI4xi12xi4xQ32x")
 """A request holds its key, the thread, the number of the call, and the first two arguments."""
@@ -23,11 +23,11 @@ _RESPONSE: Final = struct.Struct("=QqiI")
 _RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
 
 
-def answer_calls(notifications: int, is_allowed: Callable[[int], bool], release: Callable[[int], None]) -> None:
+def answer_calls(notifications: int, is_allowed: Callable[[TcpServer], bool], release: Callable[[int], None]) -> None:
     """Serve a descriptor until no process is left, and close it.
 
     Args:
-        is_allowed: decides whether a program may connect to a TCP port of `localhost`.
+        is_allowed: decides whether a program may connect to a server.
         release: frees a process that a program is about to trace, since a process can have only one tracer.
     """
     connect = CONNECT[os.uname().machine]
@@ -43,6 +43,6 @@ def answer_calls(notifications: int, is_allowed: Callable[[int], bool], release:
                 if call != connect:
                     with contextlib.suppress(OSError):  # the kernel reports a process that is gone
                         release(thread if first == PTRACE_TRACEME else second)
-                elif (port := read_service_port(thread, first, second)) and not is_allowed(port):
+                elif (server := read_server(thread, first, second)) and not is_allowed(server):
                     verdict = -errno.ECONNREFUSED, 0
                 fcntl.ioctl(notifications, _SEND, _RESPONSE.pack(key, 0, *verdict))

@@ -8,13 +8,25 @@ import os
 import re
 import socket
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 _ADDRESS_AT: Final[dict[int, slice]] = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
 _LISTENING: Final = "0A"
 _DNS_PORT: Final = 53
+
+
+class TcpServer(NamedTuple):
+    """The destination of a connection."""
+
+    host: ipaddress.IPv4Address | ipaddress.IPv6Address
+    port: int
+
+    @property
+    def is_localhost(self) -> bool:
+        """Whether the address means whichever device uses it."""
+        return self.host.is_loopback or self.host.is_unspecified
 
 
 def list_listeners() -> dict[int, int]:
@@ -33,19 +45,19 @@ def find_listener(port: int) -> int:
     return list_listeners().get(port, 0)
 
 
-def read_service_port(thread: int, descriptor: int, address: int) -> int:
-    """Return the port of a thread's `connect` with these arguments, or 0 if it cannot mean a service of the caller."""
+def read_server(thread: int, descriptor: int, address: int) -> TcpServer | None:
+    """Return the destination of a thread's `connect` with these arguments; None for a name lookup, or if not TCP."""
     with contextlib.suppress(OSError, OverflowError, ValueError), open(f"/proc/{thread}/mem", "rb", 0) as memory:
         data = os.pread(memory.fileno(), 28, address)
         if (place := _ADDRESS_AT.get(int.from_bytes(data[:2], sys.byteorder))) is None:
-            return 0
+            return None
         host, port = ipaddress.ip_address(data[place]), int.from_bytes(data[2:4], "big")
         host = getattr(host, "ipv4_mapped", None) or host
         if port == _DNS_PORT and str(host) in _list_name_servers():
-            return 0
-        if (host.is_loopback or host.is_unspecified) and _may_be_tcp(thread, descriptor):
-            return port
-    return 0
+            return None
+        if port and _may_be_tcp(thread, descriptor):
+            return TcpServer(host, port)
+    return None
 
 
 def _may_be_tcp(thread: int, descriptor: int) -> bool:

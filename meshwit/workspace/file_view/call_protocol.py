@@ -71,12 +71,14 @@ class CallReport(msgspec.Struct, omit_defaults=True):
         read: the files that it has read.
         needs_view: completes "a call ..." if it has done something that a copy of the folder does not allow.
         uses_service: it has connected to a server on that device.
+        unobserved: describes code that it has run, and whose connections could not be observed.
     """
 
     is_viewed: bool = False
     read: list[bytes] = []
     needs_view: str = ""
     uses_service: bool = False
+    unobserved: str = ""
 
 
 class CallStamps(msgspec.Struct):
@@ -84,8 +86,10 @@ class CallStamps(msgspec.Struct):
 
     Attributes:
         statuses: the stamps of the size and time of each file that it has read.
+        servers: the addresses to which its process has connected by TCP; None if the kernel does not report that.
     """
 
     inputs: list[CallInput] = []
     outputs: list[CallInput] = []
     statuses: dict[bytes, str] = {}
+    servers: list[str] | None = None

@@ -43,19 +43,21 @@ from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, TRACED_C
 from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.live.publisher import LiveRoute
-from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
+from meshwit.workspace.file_view.mounted_view import MountedView, TaskOutcome, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.named_maps.viewed_stamps import ViewedStamps
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
-from meshwit.workspace.path_kinds import NO_ROOTS, PathRoots
+from meshwit.workspace.path_kinds import NO_ROOTS
 from meshwit.workspace.paths import display_path
 
 _blob_store = lazy_module("meshwit.files.blob_store")
 
 REPORTED_CALLS: Final = 2
+_SERVERS_MAX: Final = 256
+"""The addresses that are remembered. One prevents reuse; the others only show whether any is the caller's."""
 _MODULES: Final = b"/.meshwit-worker"
 """Holds this device's meshwit, which the worker process must share with its pool."""
 
@@ -71,23 +73,33 @@ class _CallServer:
         profile = self._link.ask(DescribeCaller()).caller
         assert profile is not None
         self._roots = profile.roots
-        if python.is_home:
-            self.paths = _list_home_paths(python, profile.roots)
-        else:
-            self.paths = _list_paths(python)._replace(generated=profile.account_files)
-        shape = ViewShape(python.device, caller.user, caller.group, self.paths, find_exempt(caller.folder))
-        shape = shape._replace(libraries=find_libraries(caller.folder, profile.roots))
-        shape = shape._replace(has_live_paths=bool(python.live_paths))
+        self.paths = _list_paths(python)
+        if not python.is_home:
+            self.paths = self.paths._replace(generated=profile.account_files)
+        shape = ViewShape(
+            python.device,
+            caller.user,
+            caller.group,
+            self.paths,
+            find_exempt(caller.folder),
+            libraries=find_libraries(caller.folder, profile.roots),
+            has_live_paths=bool(python.live_paths),
+            binds_libraries=python.is_home and not python.trace,  # they need to be observed only to be sent ahead
+        )
         source = self._source = _choose_source(python, self._link)
         self._stamps = ViewedStamps(source, profile.roots or NO_ROOTS) if python.traces_inputs else None
-        self._stamped = b""
+        self._servers: set[str] = set()
         publish = self._publish if python.is_training else None
         self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
         if self.view.live:
             live = LivePaths(python.live_paths)
             self.view.live.route = LiveRoute(live, self._store, partial(self._link.send_live, live, worker))
-        if not (python.is_training or python.is_home):
-            self.view.guard_local_services(self._link.ask)
+        if python.traces_inputs:
+            self.view.on_connect = self._note_server
+        if not python.is_training:
+            # On the caller's device, every service is the right one, and connections are only noted. A call that uses
+            # its shared memory must leave the view there too, since the view would not see what it reads.
+            self.view.guard_local_services((lambda _: None) if python.is_home else self._link.ask)
             self.view.guard_shared_memory()
         self.view.on_use = self._raise_flag
         self._raise_flag()
@@ -95,6 +107,11 @@ class _CallServer:
     def _raise_flag(self) -> None:
         """Have the running call validated. The worker process reads this byte, so other calls save a round trip."""
         self._flag[0] = 1
+
+    def _note_server(self, host: str) -> None:
+        if len(self._servers) < _SERVERS_MAX:
+            self._servers.add(host)
+        self._raise_flag()
 
     def handle_command(self, message: tuple[Any, ...]) -> tuple[Any, ...]:
         match message:
@@ -112,15 +129,18 @@ class _CallServer:
                 return ("reported",)
             case ("list-read",):
                 return "read", self.view.list_read()
-        fault = self._finish(CallEnd(*message[1]))
-        return "finished", fault and (int(fault.kind), fault.detail), self._stamped
+        fault, stamps = self._finish(CallEnd(*message[1]))
+        if fault and self._servers:  # the process may keep a response for its next call
+            self._raise_flag()
+        return "finished", fault and (int(fault.kind), fault.detail), stamps
 
     def _report(self, line: bytes) -> None:
         for path, data in ((self._python.trace, RUN_ENDED), (self._python.report, line)):
             with contextlib.suppress(OSError), open(path, "ab", 0) as file:  # only the caller's device has these
                 file.write(data)
 
-    def _finish(self, end: CallEnd) -> ViewFault | None:
+    def _finish(self, end: CallEnd) -> tuple[ViewFault | None, bytes]:
+        """End a call. Return the reason if it does not count, and its encoded `CallStamps` if it has any."""
         if self.view.live:
             self.view.live.finish(has_succeeded=not (end.has_raised or end.is_abandoned), has_processes=True)
         # This precedes `finish`, which raises the flag again if the next call inherits open files.
@@ -133,9 +153,9 @@ class _CallServer:
         if self._calls <= REPORTED_CALLS:
             send_quietly(self._link, ReportReads(outcome.read_blocks))
         if observed.fault:
-            return observed.fault
+            return observed.fault, b""
         if changes and end.is_abandoned:
-            return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed")
+            return ViewFault(ViewFaultKind.SPECIAL, f"wrote {display_path(min(changes))}, and then failed"), b""
         # The view can only infer why a folder was listed, whereas the worker process knows.
         for path in map(os.fsencode, end.import_folders):
             if (listing := observed.listings.get(path)) and listing.use is ListingUse.SEARCH:
@@ -143,8 +163,7 @@ class _CallServer:
         observed.shared_folders += [
             path for path, lookups in end.shared_folders.items() if outcome.lookups_before_mkdir.get(path, 0) <= lookups
         ]
-        if self._stamps is not None:
-            self._stamped = msgspec.msgpack.encode(self._stamps.describe(outcome, end.searched))
+        stamps = self._encode_stamps(outcome, end)
         locked = [path for path in end.locked if path in observed.paths]  # and so not the device's own
         # `tempfile` names its files in this way.
         lock_names = (path for path in outcome.transient if not os.path.basename(path).startswith(b"tmp"))
@@ -161,8 +180,15 @@ class _CallServer:
         try:
             self._link.ask(query)
         except ViewFaultError as error:
-            return error.fault
-        return None
+            return error.fault, stamps
+        return None, stamps
+
+    def _encode_stamps(self, outcome: TaskOutcome, end: CallEnd) -> bytes:
+        if self._stamps is None:
+            return b""
+        stamps = self._stamps.describe(outcome, end.searched)
+        stamps.servers = sorted(self._servers) if self.view.intercepts_calls else None
+        return msgspec.msgpack.encode(stamps)
 
     def _publish(self, collect: Callable[[ContentPacker], Entries]) -> None:
         if changes := collect(ContentPacker(self._store)):
@@ -173,15 +199,6 @@ def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:
     if not python.is_home:
         return RemoteFiles(python.device, link)
     return TracedFiles(python.trace) if python.trace else CallerFiles()
-
-
-def _list_home_paths(python: ViewedPython, roots: PathRoots | None) -> DevicePaths:
-    """Return the paths that bypass a view on the caller's device.
-
-    Libraries load faster from the disk itself. They need to be observed only to be sent ahead.
-    """
-    libraries = () if python.trace else find_libraries(python.caller.folder, roots)
-    return _list_paths(python).including(path for path in libraries if os.path.isdir(path) and not os.path.islink(path))
 
 
 def _list_paths(python: ViewedPython) -> DevicePaths:

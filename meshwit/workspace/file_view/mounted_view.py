@@ -21,7 +21,7 @@ from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, 
 from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
 from meshwit.system.mounting.intercepted_calls import answer_calls
 from meshwit.system.mounting.launcher_client import LauncherLink
-from meshwit.system.mounting.local_services import find_listener
+from meshwit.system.mounting.local_services import TcpServer, find_listener
 from meshwit.system.mounting.request_log import log_requests
 from meshwit.system.mounting.waiting_threads import INSPECTABLE_MINOR
 from meshwit.workspace.commits.journal_folders import undo_folder
@@ -62,6 +62,7 @@ class ViewShape(NamedTuple):
         buffers_writes: see `FuseFilesystem`. All files must be closed when a task ends.
         traces_inputs: see `TracingFilesystem`.
         has_live_paths: see `LiveFilesystem`. It rules out the two before.
+        binds_libraries: the `libraries` come straight from this device's disk, which is faster but not observed.
     """
 
     device: str
@@ -73,6 +74,7 @@ class ViewShape(NamedTuple):
     libraries: frozenset[bytes] = frozenset()
     buffers_writes: bool = False
     has_live_paths: bool = False
+    binds_libraries: bool = False
 
 
 class TaskOutcome(NamedTuple):
@@ -120,6 +122,7 @@ class MountedView:
         live: sends the live files of tasks, if the shape allows them.
         on_use: called when a task first needs validation.
         on_fault: called when an attempt no longer counts.
+        on_connect: called with the address of each TCP connection, if the view `intercepts_calls`.
         intercepts_calls: `guard_local_services` has succeeded, which also lets traced programs use a debugger.
     """
 
@@ -135,6 +138,7 @@ class MountedView:
         self.launcher, self.shape = launcher, shape
         self.on_use: Callable[[], None] = lambda: None
         self.on_fault: Callable[[], None] = lambda: None
+        self.on_connect: Callable[[str], None] = lambda _: None
         self._source, self._publish = HeldContents(source), publish
         self._roots: PathRoots | None = None
         self._left_open: dict[bytes, ViewFault] = {}
@@ -160,6 +164,8 @@ class MountedView:
     def _mount(self, folder: bytes) -> None:
         shape = self.shape
         bound = self._write_generated() | shape.paths.bound
+        if shape.binds_libraries:
+            bound |= {path: path for path in shape.libraries if os.path.isdir(path) and not os.path.islink(path)}
         binds = sorted((self._resolve(target), source) for target, source in bound.items())
         # A bind mount brings along all that is below it.
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
@@ -252,9 +258,11 @@ class MountedView:
     def guard_local_services(self, check: Callable[[CheckPort], object]) -> None:
         """Where the kernel allows, ask before each connection to `localhost`. `check` raises ViewFaultError."""
 
-        def is_allowed(port: int) -> bool:
+        def is_allowed(server: TcpServer) -> bool:
+            self.on_connect(str(server.host))
             try:
-                check(CheckPort(port, find_listener(port)))
+                if server.is_localhost:
+                    check(CheckPort(server.port, find_listener(server.port)))
             except ViewFaultError as error:
                 self._note_error(error)
                 return False

@@ -1,4 +1,4 @@
-"""Gives a view on another device its own `/dev/shm`, and notices when a task has meant the caller's.
+"""Gives a view its own `/dev/shm`, and notices when a task has meant the caller's.
 
 Serving that folder would slow down all programs whose processes share memory. So it is an overlay of an empty tmpfs on
 `MEMORY_PROBE`, a folder of the view in which the kernel looks up every new name. An attempt does not count if it finds
@@ -39,6 +39,12 @@ class PrivateMemory:
             if name not in self._mount_points and not _OF_PROCESSES.match(name):
                 return join_path(SHARED_MEMORY, os.fsencode(name))
         return b""
+
+
+def is_memory_file(path: bytes) -> bool:
+    """Whether a path is an entry of `/dev/shm` other than those that libraries keep for their processes."""
+    folder, name = os.path.split(path)
+    return folder == SHARED_MEMORY and not _OF_PROCESSES.match(os.fsdecode(name))
 
 
 def describe_memory_use(path: bytes) -> ViewFaultError:

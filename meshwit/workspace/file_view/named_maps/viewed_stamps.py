@@ -19,6 +19,7 @@ from meshwit.workspace.entries import EntryKind, PathEntry, StoredContent
 from meshwit.workspace.file_view.call_protocol import CallStamps
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.mounted_view import TaskOutcome
+from meshwit.workspace.file_view.private_memory import is_memory_file
 from meshwit.workspace.file_view.queries import ViewFaultError
 from meshwit.workspace.observations import Dependence, FileStatus, ListingUse, Observation, TaskObservations
 from meshwit.workspace.path_kinds import PathKind, PathKinds, PathRoots, name_database
@@ -69,6 +70,8 @@ class ViewedStamps:
                 stamps.inputs.append(self._stamp_use(path, seen))
                 if is_read and seen.status:
                     stamps.statuses[path] = stamp_status(seen.status.size, seen.status.modified_ns)
+            elif is_memory_file(path):  # it was absent, or the call would not count
+                stamps.inputs.append(self._stamp_use(path, seen))
         stamps.inputs.extend(self._stamp_listings(observed, kinds, searched))
         if live := observed.live:  # logs and checkpoints change while a call runs, and are not validated
             stamps.inputs = [seen for seen in stamps.inputs if not live.may_change(seen.name, is_folder=not seen.stamp)]
