@@ -115,6 +115,15 @@ def submitter_killed(mesh, kind, shell):
     return job
 
 
+FOLDER_ITEMS = """
+import pathlib, sys, time, meshwit
+
+def read(folder):
+    time.sleep(1)
+    return [file.open().read(1) for file in pathlib.Path(folder).glob("*")]
+
+meshwit.map(read, sys.argv[1:], detach=True).cancel()
+"""
 OWN_EXTRA = 'open(".extra/" + path[-2:]).read()'
 CASES = {
     "killed": (submitter_killed, {}),
@@ -161,6 +170,26 @@ def test_a_scheduled_map_that_needs_its_submitter_says_so(place, parts):
     assert "may be switched off" not in submitted.stderr and "keep this device on" in submitted.stderr
     pending = f"""python -c 'import meshwit; print(meshwit.fetch_items("{shell.folder.name}").pending)'"""
     assert json.loads(shell(pending).stdout) == list(range(kind.count))
+
+
+@pytest.mark.parametrize(
+    ("setup", "last_item"),
+    [
+        ("truncate -s 30G $OUTSIDE/unsent", "$OUTSIDE/unsent"),
+        ("mkdir $OUTSIDE/a; truncate -s 30G $OUTSIDE/a/unsent", "$OUTSIDE"),
+        ("truncate -s 30G unsent", "unsent"),
+        ("truncate -s 30G $OUTSIDE/unsent; mkdir $OUTSIDE-link; ln -s $OUTSIDE $OUTSIDE-link/a", "$OUTSIDE-link"),
+        ("truncate -s 30G $OUTSIDE/unsent; ln -s $OUTSIDE/unsent in/9/", "in/9"),
+        ("for folder in in/*; do echo 1 > $folder/.unsent; done", ""),
+    ],
+    ids=["file", "folder", "inside", "linked folder", "link", "hidden"],
+)
+def test_a_map_whose_items_name_what_is_not_sent_says_so(mesh, setup, last_item):
+    shell = mesh.shell()
+    (shell.folder / "main.py").write_text(FOLDER_ITEMS)
+    prepare = f"OUTSIDE=$PWD-data; mkdir -p $OUTSIDE $(seq -f in/%g 200); {setup}"
+    messages = shell(f"{prepare}; python main.py in/* {last_item}").stderr
+    assert "keep this device on" in messages and "unsent" in messages
 
 
 ATTACHED = """

@@ -32,6 +32,7 @@ class ReportReader:
         self._file, self._folder = locate_reports(setup), manifest.folder
         self._named = set(manifest.named)
         self._listed = {path for path, entry in manifest.entries.items() if entry.kind is not EntryKind.OMITTED}
+        self._omitted = manifest.entries.keys() - self._listed
         self._exported = _exports.ExportedFiles(manifest.folder, setup.variables, ()) if setup.trace else None
         self._size, self._first = 0, FirstCalls()
 
@@ -50,6 +51,8 @@ class ReportReader:
         unlisted = files - self._listed
         private = {path for path in unlisted if self._exported and self._exported.is_private(located[path])}
         unnamed = {path for path in files if self._named.isdisjoint(map(glob.escape, (*parents(path), path)))}
+        # Naming a folder does not send the hidden files in it.
+        unnamed |= {path for path in unlisted if not self._omitted.isdisjoint((*parents(path), path))}
         for report in reports:
             report.read = [path for path in report.read if path in unnamed]
         return FirstCalls(reports, frozenset(unlisted & unnamed), frozenset(private))
