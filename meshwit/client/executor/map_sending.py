@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import glob
 import os
 import time
@@ -11,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from meshwit.blob import size_text
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.folder_sending import (
@@ -27,12 +29,18 @@ from meshwit.model.delivery import DeliveryTerms
 from meshwit.model.job_options import JobOptions
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.delivery.stored_callers import MapFiles
-from meshwit.pycall.named_paths import is_outside, list_spellings
-from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
+from meshwit.pycall.named_paths import is_input, is_outside, list_spellings
+from meshwit.workspace.ahead.manifest import FolderManifest, find_room, load_manifest
 from meshwit.workspace.entries import EntryKind, StoredContent
 from meshwit.workspace.file_view.availability import MAP_FILES
 from meshwit.workspace.folder_listing import Audience, FolderListing
+from meshwit.workspace.paths import display_path
 
+OUTSIDE_SHARE_MAX: Final = 0.5
+"""Files outside the folder share their room with the software, whose size only the first calls show.
+
+If higher, a map may count as protected without all of them. If lower, more maps keep their device on needlessly.
+"""
 FIRST_CALL_S: Final = 20.0
 """How long a caller waits for a first call to end, not counting the time in which its files are being sent."""
 
@@ -63,13 +71,14 @@ def add_map_folder(
     eligible = list_eligible(options.requires, peer.peers())
     if not any(member.own and not member.me for member in eligible):
         return replace(terms, obstacle="no other device of yours meets its requirement"), None
-    names = sorted({name for path in inputs for name in _list_names(path)})
+    names = sorted(_list_names(inputs))
     # Calls may turn out to need the folder itself, where their changes are not recorded.
     manifest = replace(describe_folder(Path.cwd(), map(glob.escape, names)), has_unknown_outputs=True)
     terms = add_folder(terms, manifest, options, peer, _report_reading)
     if terms.starts_at_home:  # calls that use no files need not wait
         obstacle = "the files of the job before it arrive only here, so calls that use files wait"
         return replace(terms, starts_at_home=False, obstacle=obstacle), None
+    terms = replace(terms, obstacle=terms.obstacle or _check_outside_files(filter(os.path.isabs, names)))
     assert terms.manifest is not None
     omitted = _list_omitted(load_manifest(StoredContent(*terms.manifest), BlobStore(user_folder())))
     return terms, MapFiles(
@@ -104,12 +113,43 @@ def _report_reading(message: str) -> None:
         log_warning(message)
 
 
-def _list_names(path: str) -> Iterator[str]:
-    """A manifest takes the contents of a named folder only within the job's folder."""
-    for name in map(os.fsdecode, list_spellings(path, os.getcwd())):
-        yield name
-        for folder, _, files in os.walk(name) if os.path.isabs(name) else ():
-            yield from (os.path.join(folder, file) for file in files)
+def _list_names(inputs: Iterable[str]) -> set[str]:
+    """Return the inputs, the targets of links in their folders, and the contents of the folders outside the map's."""
+    is_ignored = FolderListing(Path.cwd(), Audience.OWNER).is_ignored
+    names, listed = set[str](), set[str]()
+    waiting = [(path, True) for path in inputs]
+    while waiting:
+        path, is_named = waiting.pop()
+        spellings = set(map(os.fsdecode, list_spellings(path, os.getcwd())))
+        if is_named:
+            names |= spellings
+        if not os.path.isdir(path) or (real := os.path.realpath(path)) in listed:
+            continue
+        listed.add(real)
+        is_inside = Path(real).is_relative_to(Path.cwd())
+        with contextlib.suppress(OSError), os.scandir(os.path.relpath(real) if is_inside else real) as entries:
+            for entry in entries:
+                name = Path(entry).as_posix() + ("/" if entry.is_dir() else "")
+                if is_inside and (entry.name.startswith(".") or is_ignored(name)):
+                    continue
+                is_added = is_input(entry.path) if entry.is_symlink() else not is_inside
+                if is_added or entry.is_dir(follow_symlinks=False):
+                    waiting.append((entry.path, is_added))
+    return names
+
+
+def _check_outside_files(names: Iterable[str]) -> str:
+    """Return why these paths outside the folder may not all be sent, or an empty string."""
+    sizes = {}
+    for path in map(os.path.realpath, names):
+        if not os.access(path, os.R_OK):
+            return f"it names {display_path(os.fsencode(path))}, which cannot be read"
+        sizes[os.fsencode(path)] = os.path.getsize(path)
+    total = sum(sizes.values())
+    if total <= OUTSIDE_SHARE_MAX * find_room(user_folder(), has_standby=True):
+        return ""
+    largest = display_path(max(sizes, key=sizes.__getitem__))
+    return f"it names {size_text(total)} outside its folder, such as {largest}, which may be too much to send ahead"
 
 
 def _list_omitted(manifest: FolderManifest) -> Iterator[bytes]:
