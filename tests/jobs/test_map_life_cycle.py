@@ -207,6 +207,11 @@ print(next(job.id for job in meshwit.jobs() if job.state == "running"))
 """
 
 
+def has_amended_job(device):
+    """Look at the device's own disk, since its peer would answer with the leader's copy of a job."""
+    return subprocess.run(["grep", "-rqs", "is_late", device.home], check=False).returncode == 0
+
+
 @pytest.mark.parametrize("size", [10, 6 * 10**6], ids=["at once", "later"])
 def test_an_attached_map_takes_its_packages_along(desk, mesh, size):
     shell = mesh.shell()
@@ -214,9 +219,10 @@ def test_an_attached_map_takes_its_packages_along(desk, mesh, size):
     (shell.folder / "main.py").write_text(ATTACHED)
     desk.give(shell.folder)
     job = shell(f"PEER={mesh.laptop.peer.pid} python main.py").stdout.strip()
-    wait_for(lambda: mesh.laptop.get(f"jobs/{job}/sending")["stored"], "a standby")
+    with mesh.client(mesh.laptop) as client:
+        wait_for(lambda: client.call(f"jobs/{job}/sending", dict).get("stored"), "a standby")
     if size > 10**6:
-        wait_for(lambda: "is_late" in mesh.box.get(f"jobs/{job}/delivery")["terms"], "the wheels", patience_s=120)
+        wait_for(lambda: has_amended_job(mesh.box), "the wheels", *mesh.devices, patience_s=90)
     mesh.switch_off()
     mesh.wait_for_state(job, "completed", mesh.box)
     fetched = mesh.box.run("result", job, "--json", "--out", str(mesh.box.user_home / job))
