@@ -187,7 +187,7 @@ def test_a_scheduled_map_that_needs_its_submitter_says_so(place, parts):
 def test_a_map_whose_items_name_what_is_not_sent_says_so(mesh, setup, last_item):
     shell = mesh.shell()
     (shell.folder / "main.py").write_text(FOLDER_ITEMS)
-    prepare = f"OUTSIDE=$PWD-data; mkdir -p $OUTSIDE $(seq -f in/%g 200); {setup}"
+    prepare = f"OUTSIDE=$PWD-unsent; mkdir -p $OUTSIDE $(seq -f in/%g 200); {setup}"
     messages = shell(f"{prepare}; python main.py in/* {last_item}").stderr
     assert "keep this device on" in messages and "unsent" in messages
 

@@ -36,6 +36,7 @@ def reading(*calls, is_viewed=True, **more):
         (WHOLE, reading(b"")._replace(private=frozenset([b"/key"])), "no", "no"),
         (WHOLE, reading(b"", uses_service=True), "no", "no"),
         (WHOLE, reading(b"", unobserved="native code (h5py)"), "no", "no"),
+        (OUTSIDE, reading(b"")._replace(unsent="/data/a is too large"), "no", "no"),
         (WHOLE, reading(b"", needs_view="starts a program"), "yes", "no"),
         (WHOLE, reading(b"", is_viewed=False), "no", "yes"),
     ],

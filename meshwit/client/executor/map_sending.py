@@ -12,7 +12,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from meshwit.blob import size_text
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.console import log_warning
 from meshwit.client.delivery.folder_sending import (
@@ -30,17 +29,11 @@ from meshwit.model.job_options import JobOptions
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.delivery.stored_callers import MapFiles
 from meshwit.pycall.named_paths import is_input, is_outside, list_spellings
-from meshwit.workspace.ahead.manifest import FolderManifest, find_room, load_manifest
+from meshwit.workspace.ahead.manifest import FolderManifest, load_manifest
 from meshwit.workspace.entries import EntryKind, StoredContent
 from meshwit.workspace.file_view.availability import MAP_FILES
 from meshwit.workspace.folder_listing import Audience, FolderListing
-from meshwit.workspace.paths import display_path
 
-OUTSIDE_SHARE_MAX: Final = 0.5
-"""Files outside the folder share their room with the software, whose size only the first calls show.
-
-If higher, a map may count as protected without all of them. If lower, more maps keep their device on needlessly.
-"""
 FIRST_CALL_S: Final = 20.0
 """How long a caller waits for a first call to end, not counting the time in which its files are being sent."""
 
@@ -78,7 +71,6 @@ def add_map_folder(
     if terms.starts_at_home:  # calls that use no files need not wait
         obstacle = "the files of the job before it arrive only here, so calls that use files wait"
         return replace(terms, starts_at_home=False, obstacle=obstacle), None
-    terms = replace(terms, obstacle=terms.obstacle or _check_outside_files(filter(os.path.isabs, names)))
     assert terms.manifest is not None
     omitted = _list_omitted(load_manifest(StoredContent(*terms.manifest), BlobStore(user_folder())))
     return terms, MapFiles(
@@ -136,20 +128,6 @@ def _list_names(inputs: Iterable[str]) -> set[str]:
                 if is_added or entry.is_dir(follow_symlinks=False):
                     waiting.append((entry.path, is_added))
     return names
-
-
-def _check_outside_files(names: Iterable[str]) -> str:
-    """Return why these paths outside the folder may not all be sent, or an empty string."""
-    sizes = {}
-    for path in map(os.path.realpath, names):
-        if not os.access(path, os.R_OK):
-            return f"it names {display_path(os.fsencode(path))}, which cannot be read"
-        sizes[os.fsencode(path)] = os.path.getsize(path)
-    total = sum(sizes.values())
-    if total <= OUTSIDE_SHARE_MAX * find_room(user_folder(), has_standby=True):
-        return ""
-    largest = display_path(max(sizes, key=sizes.__getitem__))
-    return f"it names {size_text(total)} outside its folder, such as {largest}, which may be too much to send ahead"
 
 
 def _list_omitted(manifest: FolderManifest) -> Iterator[bytes]:

@@ -25,12 +25,14 @@ class FirstCalls(NamedTuple):
         unlisted: those of their files that are not in the manifest.
         private: those of their files that never leave the device.
         is_software_sent: the standbys have all that one of them has used.
+        unsent: says which named or used file was too large for that; empty if none was.
     """
 
     reports: Sequence[CallReport] = ()
     unlisted: frozenset[bytes] = frozenset()
     private: frozenset[bytes] = frozenset()
     is_software_sent: bool = False
+    unsent: str = ""
 
 
 def find_map_obstacle(sent: MapFiles, first: FirstCalls | None, *, has_views: bool) -> Obstacle:
@@ -46,6 +48,8 @@ def find_map_obstacle(sent: MapFiles, first: FirstCalls | None, *, has_views: bo
         return _ask_for_inputs("its calls may read", min(sent.omitted.values()))
     if first is None:
         return Obstacle("no call has run here, so meshwit cannot know whether calls need more than its folder")
+    if has_views and first.unsent:
+        return Obstacle(first.unsent)
     if not first.reports:
         return Obstacle("no call has ended here yet, so the files that calls use are unknown", is_temporary=True)
     if reason := _find_device_use(first, has_views=has_views):

@@ -138,7 +138,8 @@ class PythonJobs:
             except (OSError, ValueError):
                 return FirstCalls()
         first = await asyncio.to_thread(self._readers[running].read)
-        return first._replace(is_software_sent=self._deliveries.folders.describe_software(spec.id).traced is not None)
+        software = self._deliveries.folders.describe_software(spec.id)
+        return first._replace(is_software_sent=software.traced is not None, unsent=software.unsent)
 
 
 def _describe_absent(program: CallerContext, caller: StoredCaller, setup: FolderSetup | None) -> CallerContext:
