@@ -1,6 +1,6 @@
 """Runs a command for each input, and applies each result to the caller's folder once.
 
-Three kinds of thread take part:
+`AttemptDriver` performs the steps of each attempt, and this module decides when. Three kinds of thread take part:
 
 - The input thread (`_feed`) reads the inputs, prepares each run's files and submits its first attempt. Reading may
   block forever, as on a pipe, so this is a daemon that nobody joins. It waits while enough runs are open (`_has_room`).
@@ -35,9 +35,10 @@ from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from meshwit.client.each.attempt_driver import AttemptDriver
 from meshwit.client.each.inputs import COMMAND_BYTES_MAX
 from meshwit.client.each.job_notices import JobNotices
-from meshwit.client.each.run_streams import FileMeans, RunStreams
+from meshwit.client.each.run_streams import RunStreams
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.model.activity_warnings import ActivityWarning
@@ -47,7 +48,7 @@ from meshwit.peer.protocol.stream_needs import SKIPPED_BY, ItemLabel
 from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
-from meshwit.programs.settlement import SettledRun, Settlement
+from meshwit.programs.settlement import SettledRun
 from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord
 from meshwit.workspace.commits.recovery import recovery_after_kill
@@ -144,11 +145,8 @@ class Runner:
         self._plan, self._streams, self._halting = plan, streams, halting
         self._live = list(map(plan.template.with_text, plan.options.live))
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
-        job = streams.job or self._folder.token
-        self._settlement = Settlement(self._folder, job, streams.title, allows_repeats=plan.options.allows_repeats)
-        self._policy = self._settlement.policy
-        self._policy.has_home = streams.has_home
-        self._policy.requires_view = bool(self._folder.view and self._folder.view.is_required)
+        self._driver = AttemptDriver(streams, allows_repeats=plan.options.allows_repeats)
+        self._settlement, self._policy = self._driver.settlement, self._driver.policy
         self._settlement.has_runs_in_place = streams.has_home and bool(streams.home_obstacle)
         self.notices = JobNotices(streams, self._settlement)
         self._events: queue.SimpleQueue[tuple[_Try, Future[Any]] | BaseException | None] = queue.SimpleQueue()
@@ -181,7 +179,7 @@ class Runner:
                     self._room.notify()
                 self._streams.end(cancel=bool(self._open))
                 if any(one.prepared and one.prepared.is_private for one in self._open.values()):
-                    self._keep_leftovers()
+                    self.notices.leftovers += self._driver.collect_leftovers()
         if input_error:
             raise input_error
 
@@ -251,11 +249,8 @@ class Runner:
             options = plan.options._replace(live=[path.text(inputs) for path in self._live])
             if len(os.fsencode(one.command)) > COMMAND_BYTES_MAX:
                 raise ValueError(f"the command is longer than {COMMAND_BYTES_MAX:,} bytes")
-            may_be_copied = self._streams.may_be_copied and one.course.place is RunPlace.ANYWHERE
-            prepared = self._folder.prepare(
-                one.command, run.values, options, run.stdin, course=one.course, may_be_copied=may_be_copied
-            )
-            prepared = self._settlement.look_up(prepared, self._streams.variables, self._streams)
+            prepared = self._driver.prepare(one.command, run.values, options, run.stdin, one.course)
+            prepared = self._driver.look_up(prepared)
             if prepared.restored:
                 future = Future()
                 future.set_result(prepared.restored)
@@ -267,10 +262,7 @@ class Runner:
                 if self._is_stopping:
                     return
                 self._sizes[one.order] = len(prepared.packed[0]) + sum(blob.size for blob in prepared.packed[1])
-                is_sent_home = one.course.place > RunPlace.ANYWHERE and self._policy.has_home
-                at_home = is_sent_home or (prepared.in_place and not prepared.has_view)
-                means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
-                stream = self._streams.stream(at_home=at_home, means=means if prepared.has_view else FileMeans.COPY)
+                stream = self._driver.choose_stream(prepared)
                 one = self._open[one.order] = one._replace(prepared=prepared, stream=stream)
                 future = stream.submit_many([prepared.packed], labels=[run.label])[0]
         except Exception as reason:
@@ -317,12 +309,10 @@ class Runner:
             record(outcome.reply).write()
         else:
             assert one.prepared is not None
-            number = one.run.number
-            outcome = self._settlement.settle(one.prepared, future.result(), str(number), record, item=number)
-        self._streams.exclude_devices(self._policy.left_out)
+            outcome = self._driver.settle(one.prepared, future.result(), one.run.number, record)
         self.notices.announce_start(self._policy.start)
         if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):
-            one.stream.report(uncounted=1, device=_name_device(future))
+            one.stream.report(uncounted=1, device=_read_reply(future).device)
         if isinstance(outcome, RunCourse):
             self._main.report(note=f"run {one.run.number} {outcome.cause}; it is repeated")
             discarded = (one._replace(discarded=None), future) if self._policy.has_home else None
@@ -372,11 +362,6 @@ class Runner:
             self._main.report_error(one.run.label, reply.failure)
             self._main.report(failed=self._halting.failed)
 
-    def _keep_leftovers(self) -> None:
-        for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
-            with contextlib.suppress(OSError, ValueError):
-                self.notices.leftovers += self._settlement.keep_leftovers(packed)
-
     def _renew_blobs(self) -> None:
         with self._room:
             waiting = [one.prepared for one in self._open.values() if one.prepared]
@@ -384,19 +369,17 @@ class Runner:
             self._streams.store.find(blob.hash)
 
 
-def _name_device(future: Future[Any]) -> str:
+def _read_reply(future: Future[Any]) -> RunReply:
+    """Return the reply of an attempt that has ended, or an empty one if it has none."""
     try:
-        return unpack(future.result(), RunReply).device
+        return unpack(future.result(), RunReply)
     except (Exception, CancelledError):
-        return ""
+        return RunReply()
 
 
 def _may_disturb(future: Future[Any], alone: _Try) -> bool:
     """Whether a reply changes files that a run which must be alone may be using."""
-    try:
-        changes = unpack(future.result(), RunReply).changes
-    except (Exception, CancelledError):
-        return False
+    changes = _read_reply(future).changes
     course = alone.course
     is_known = course.place is RunPlace.ALONE and course.contested and not course.was_in_view
     return any(path in changes for path in course.contested) if is_known else bool(changes)

@@ -1,4 +1,8 @@
-"""A job whose runs each stand in for a local process. Each run is driven by the thread that waits for it."""
+"""A job whose runs each stand in for a local process.
+
+The thread that waits for a run takes its attempts through the steps of `AttemptDriver`. This module adds the relay of
+stdin, output and signals, and decides when a step of a build falls back to its local process.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +18,7 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.client.each.attempt_driver import AttemptDriver
 from meshwit.client.each.run_streams import FileMeans, RunStreams
 from meshwit.client.launching.stream_relay import StreamRelay
 from meshwit.client.streams import Stream
@@ -25,7 +30,7 @@ from meshwit.peer.protocol.items import ItemOutput, RunningQuery
 from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.programs.messages import RunReply, RunRequest, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
-from meshwit.programs.settlement import SettledRun, Settlement
+from meshwit.programs.settlement import SettledRun
 from meshwit.workspace.commits.recovery import recovery_after_kill
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
 
@@ -38,7 +43,7 @@ class LocalFallbackError(Exception):
 
 
 class AttachedJob:
-    """Thread-safe. Raises PeerError and ValueError.
+    """Runs the commands of `exec`, or of a build, as one job. Thread-safe. Raises PeerError and ValueError.
 
     Args:
         is_build: its runs are steps of a build. They use only file views, fall back to their local process, and leave
@@ -53,14 +58,11 @@ class AttachedJob:
     def __init__(self, streams: RunStreams, options: CommandOptions, *, is_build: bool = False) -> None:
         self.devices: Counter[str] = Counter()
         self._streams, self._options, self._is_build = streams, options, is_build
-        self._folder = folder = streams.folder
+        self._folder = streams.folder
         self.main = streams.stream(means=FileMeans.VIEW if is_build else None)
-        job = streams.job or folder.token
-        self.settlement = Settlement(folder, job, streams.title, allows_repeats=options.allows_repeats)
+        self._driver = AttemptDriver(streams, allows_repeats=options.allows_repeats, allows_copies=not is_build)
+        self.settlement, self._policy = self._driver.settlement, self._driver.policy
         self.settlement.trusts_view_failures = True
-        self._policy = self.settlement.policy
-        self._policy.has_home = streams.has_home
-        self._policy.requires_view = bool(folder.view and folder.view.is_required)
         self._lock, self._numbers = threading.Lock(), itertools.count(1)
         self._unfinished: set[int] = set()
         self._failed, self._has_started = 0, False
@@ -92,7 +94,7 @@ class AttachedJob:
             if relay.is_interrupted:
                 return relay.invocation.signal_status
             prepared = self._prepare(command, relay, outcome)._replace(title=label.text)
-            stream = self._choose_stream(prepared, away=is_idle_here is not None)
+            stream = self._driver.choose_stream(prepared, away=is_idle_here is not None)
             with self._explaining_errors(relay, outcome):
                 packed = prepared.restored or self._await_attempt(prepared, stream, label, relay, is_idle_here)
             if packed is None or (self._is_build and relay.is_interrupted):
@@ -134,34 +136,22 @@ class AttachedJob:
         """End the job, and kill what still runs."""
         self._streams.end(cancel=bool(self._unfinished))
         if self._unfinished and not self._is_build and self._has_started:
-            for packed in self._streams.ask_each_device(self._folder.request_leftovers()):
-                with contextlib.suppress(OSError, ValueError):
-                    self.settlement.keep_leftovers(packed)
+            self._driver.collect_leftovers()
         with self._lock:  # a run may be applying its changes
             if self._recovery is not None:
                 self._recovery.close()
 
     def _prepare(self, command: str, relay: StreamRelay, course: RunCourse) -> PreparedRun:
         self._folder.refresh()  # local processes may have changed any file
-        may_be_copied = not self._is_build and course.place is RunPlace.ANYWHERE and self._streams.may_be_copied
         options = self._options._replace(pipes_stdin=not relay.stdin.is_file)
-        prepared = self._folder.prepare(
-            command, (), options, relay.stdin.whole or b"", course=course, may_be_copied=may_be_copied
-        )
+        prepared = self._driver.prepare(command, (), options, relay.stdin.whole or b"", course)
         if not prepared.has_view:
             self._fall_back(relay, "names a snap or a path of this device")
         request = msgspec.structs.replace(unpack(prepared.packed, RunRequest), attachment=relay.attach())
         prepared = prepared._replace(packed=(msgspec.msgpack.encode(request), prepared.packed[1]))
         if not prepared.wants_cache or relay.stdin.has_streamed or relay.stdin.has_pending:
             return prepared._replace(wants_cache=False)
-        return self.settlement.look_up(prepared, self._streams.variables, self._streams)
-
-    def _choose_stream(self, prepared: PreparedRun, *, away: bool) -> Stream:
-        is_sent_home = prepared.course.place > RunPlace.ANYWHERE and self._policy.has_home
-        if is_sent_home or (prepared.is_pinned and not prepared.has_view):
-            return self._streams.stream(at_home=True)
-        means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
-        return self._streams.stream(away=away, means=means if prepared.has_view else FileMeans.COPY)
+        return self._driver.look_up(prepared)
 
     def _await_attempt(
         self,
@@ -224,9 +214,7 @@ class AttachedJob:
                 self._recovery = contextlib.ExitStack()
                 self._recovery.enter_context(recovery_after_kill(self._folder.folder))
             self.settlement.destination.begin_next_round()
-            outcome = self.settlement.settle(prepared, packed, str(number), item=number)
-            self._streams.exclude_devices(self._policy.left_out)
-            return outcome
+            return self._driver.settle(prepared, packed, number)
 
     def _check_reply(self, reply: RunReply, relay: StreamRelay) -> None:
         if reply.observations is None or reply.observations.fault:  # it has worked in place, or will be discarded
