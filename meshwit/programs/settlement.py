@@ -47,7 +47,7 @@ from meshwit.workspace.observations import KnownUses, TaskObservations
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside, parents, status_of
 from meshwit.workspace.transient_contents import discard_transient, restore_parts
-from meshwit.workspace.wasted_work import WastedWork
+from meshwit.workspace.wasted_work import WastedWork, find_remedy
 
 if TYPE_CHECKING:
     from meshwit.programs.run_cache import job_cache
@@ -59,11 +59,8 @@ else:
 NOT_APPLIED: Final = "its changes were not applied"
 _LINE_BYTES: Final = 4096
 _STDERR_BYTES: Final = 64 * 1024
-_REMEDIES: Final = {
-    DiscardReason.UNSENT: "; send that with --with",
-    DiscardReason.OUTSIDE: "; use --in-place",
-    DiscardReason.SPECIAL: "; use --in-place",
-}
+_AVOIDABLE: Final = (DiscardReason.UNSENT, DiscardReason.OUTSIDE, DiscardReason.SPECIAL)
+"""If a run fails for one of these reasons, its error names the option that avoids that."""
 
 
 class SettledRun(NamedTuple):
@@ -204,7 +201,8 @@ class Settlement:
             if run.restored:  # nothing has run, so this is no repeat
                 return run.course._replace(may_restore=False, cause=outcome.detail)
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
-                return f"{NOT_APPLIED}: it {outcome.detail}{_REMEDIES.get(outcome.reason, '')}"
+                remedy = f"; {find_remedy(outcome.reason, logged.path)}" if outcome.reason in _AVOIDABLE else ""
+                return f"{NOT_APPLIED}: it {outcome.detail}{remedy}"
             self._note(logged)
             if outcome.reason is DiscardReason.CONFLICT:
                 self._folder.refresh()

@@ -20,7 +20,7 @@ CAUSES_SHOWN_MAX: Final = 3
 ITEMS_SHOWN_MAX: Final = 10
 _PATH: Final = "\0"
 _AT_HOME: Final = "--requires home starts the runs on this device"
-_IN_PLACE: Final = "`meshwit each --in-place` runs them in the folder itself"
+_IN_PLACE: Final = "`meshwit each --in-place` runs commands in the folder itself"
 _AS_STATE: Final = f"if it is a cache or log that may lose updates, set {STATE_VARIABLE}={{full_path}}"
 _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
@@ -125,7 +125,7 @@ class WastedWork:
                 "other devices were left idle" if is_confined else f"{lost_s / self._seconds:.0%} of the work was lost"
             )
             yield f"{loss}, because a run {worst.text.replace(_PATH, worst.path)}"
-            yield f"to avoid that: {_find_remedy(worst.reason, worst.path)}"
+            yield f"to avoid that: {find_remedy(worst.reason, worst.path)}"
         if timed := next((cause for cause in self._rank(_Waste.MISS) if cause.is_by_times), None):
             yield f"only times caused the miss for {timed.path}; {self._option} content ignores them"
 
@@ -138,7 +138,7 @@ class WastedWork:
         return lines + list(self.list_advice())
 
 
-def _find_remedy(reason: DiscardReason | None, path: str) -> str:
+def find_remedy(reason: DiscardReason | None, path: str) -> str:
     """Return what to type so that runs are not discarded for this reason."""
     remedy = _REMEDIES.get(reason, _AT_HOME) if reason else _AT_HOME
     if "{" in remedy and not path:

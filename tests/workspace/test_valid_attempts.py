@@ -323,7 +323,7 @@ def test_interrupted_runs_keep_their_new_files(shell, tmp_path):
 def test_no_repeat_fails_the_run_instead(shell, tmp_path):
     script(shell, f"print(name, file=open({str(tmp_path / 'sent')!r}, 'a')); shutil.move(name, '../' + name)")
     done = shell(f"{SIX}; each --no-repeat python3 s.py ::: *.txt", 6)
-    assert "use --in-place" in done.stderr and len((tmp_path / "sent").read_text().split()) == 6
+    assert "each --in-place" in done.stderr and len((tmp_path / "sent").read_text().split()) == 6
     assert len(list(shell.folder.glob("*.txt"))) == 6
 
 
