@@ -26,8 +26,7 @@ if TYPE_CHECKING:
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
-    from meshwit.client.training.process_group import TrainingError
-    from meshwit.client.training.python_api import train
+    from meshwit.client.training.python_api import TrainingError, train
     from meshwit.lang.compiled_script import Program
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
     from meshwit.lang.parameter_binding import ParameterError
@@ -62,7 +61,7 @@ _HOMES = {
     "compile": "meshwit.client.session",
     "each": "meshwit.client.each.python_api",
     "train": "meshwit.client.training.python_api",
-    "TrainingError": "meshwit.client.training.process_group",
+    "TrainingError": "meshwit.client.training.python_api",
     "jobs": "meshwit.client.mesh",
     "peers": "meshwit.client.mesh",
     "run": "meshwit.client.session",

@@ -22,7 +22,7 @@ MOVED = {
     "meshwit.bench.requirement_tree": "meshwit.requirements.conditions",
     "meshwit.bench.requirement_values": "meshwit.requirements.values",
     "meshwit.bench.requirements": "meshwit.requirements.expressions",
-    "meshwit.client.training.group": "meshwit.client.training.process_group",
+    "meshwit.client.training.group": "meshwit.client.training.python_api",
     "meshwit.files.encoding": "meshwit.files.text_encodings",
     "meshwit.model.parameters": "meshwit.lang.parameter_binding",
     "meshwit.peer.exec.foreign_files": "meshwit.pycall.worker.file_guard",

@@ -5,7 +5,6 @@ Each device runs its processes within one Python call, so resources, packages an
 
 from __future__ import annotations
 
-import importlib
 import itertools
 import math
 import os
@@ -30,7 +29,6 @@ from meshwit.events import FOR_CLUSTER
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.job_options import JobOptions
 from meshwit.model.job_variables import IN_RUN_VARIABLE
-from meshwit.moved_modules import use_released_name
 from meshwit.peer.control.views import PeerView
 from meshwit.peer.protocol.stream_needs import parse_timeout
 from meshwit.pycall.training.ranks import POLL_S, Endpoint, RankSet, run_ranks, survey
@@ -327,13 +325,3 @@ class _Output:
         if data := data if is_last else data[: max(data.rfind(b"\n"), data.rfind(b"\r")) + 1]:
             self._position += len(data)
             print(data.decode(errors="replace"), end="", flush=True)
-
-
-def __getattr__(name: str) -> object:
-    """Pickles look for `train` here, where it was released."""
-    if name != "train":
-        raise AttributeError(name)
-    return importlib.import_module("meshwit.client.training.python_api").train
-
-
-use_released_name(__name__)

@@ -1,4 +1,4 @@
-"""`meshwit.train`."""
+"""Provides `meshwit.train` and `meshwit.TrainingError`."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ from meshwit.client.console import log_warning
 from meshwit.client.jobs.end_notice import notify_at_end
 from meshwit.client.jobs.option_keywords import read_job_options
 from meshwit.client.mesh import MeshJob, attach
+from meshwit.client.training.process_group import TrainingError as TrainingError
 from meshwit.client.training.process_group import run_training
 from meshwit.client.training.training_plan import UNSUPPORTED, TrainingPlan
 from meshwit.client.training.training_script import TrainingScript
 from meshwit.client.training.training_submission import submit_training
+from meshwit.moved_modules import use_released_name
 
 
 def train(
@@ -72,4 +74,5 @@ def train_attached(plan: TrainingPlan, report: Callable[[str], None]) -> list[st
         return run_training(plan, script, report)
 
 
-train.__module__ = run_training.__module__  # its released name; see `moved_modules`
+TrainingError.__module__ = __name__  # it was released in one module with `train`, where pickles look for both
+use_released_name(__name__)
