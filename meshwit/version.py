@@ -1,6 +1,11 @@
-"""The version of meshwit. The build reads it from here.
-
-Released peers share work only with 0.1.x (see `plugins.packages.are_compatible`), so only the last number may rise.
-"""
+"""The version of meshwit, which the build reads from here, and the number that peers compare in its place."""
 
 __version__ = "0.1.3"
+
+JOB_PROTOCOL = "0.1.3"
+"""Stands for meshwit and its built-in controllers wherever peers, worker processes or stored jobs compare software.
+
+Releases up to 0.1.2 put their version there, and share work only with 0.1.x. So the first two numbers must stay,
+whatever `__version__` becomes. The last one rises with each release, so that a leader knows what a worker can do, and
+a device measures its activities again. Links negotiate their messages separately, in `peer.transport.handshake`.
+"""

@@ -11,7 +11,6 @@ import inspect
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-import meshwit
 from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
@@ -22,6 +21,7 @@ from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.requires import programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
 from meshwit.requirements.installed_programs import PROGRAM
+from meshwit.version import JOB_PROTOCOL
 
 OWN = "meshwit.plugins."
 """Controllers that ship with meshwit. Tests ensure that their results have the declared types."""
@@ -285,12 +285,13 @@ def load_controller(reference: str) -> Controller:
 
 
 def controller_versions(registry: Registry) -> dict[str, str]:
-    """Version of each controller by its reference (`module:class`); if it is not installed as a package, the version of
-    meshwit.
+    """Return the version of each controller by its reference (`module:class`).
+
+    Built-in controllers, and those that are not installed as a package, have `JOB_PROTOCOL` as their version.
 
     An entry point may name a class in a module that only imports it, so the package decides which distribution it
     belongs to. The versions are those that the registry was loaded from, also after an upgrade.
     """
     installed = {package: found.version for package, found in registry.packages.items()}
-    installed[package_of(__name__)] = meshwit.__version__  # also for a checkout that was never installed
-    return {one: installed.get(package_of(one), meshwit.__version__) for one in registry.controllers}
+    installed[package_of(__name__)] = JOB_PROTOCOL
+    return {one: installed.get(package_of(one), JOB_PROTOCOL) for one in registry.controllers}

@@ -49,6 +49,7 @@ from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.system import SYSTEM
+from meshwit.version import JOB_PROTOCOL
 
 if TYPE_CHECKING:
     from meshwit.pycall.worker import file_accesses, folder_mirror, input_watch
@@ -77,7 +78,7 @@ class WorkerEnvironment(Codec):
         self.context = self.context_of(setup["roots"])
         self._tags: dict[str, str] = setup["tags"]
         self._packages = msgspec.convert(setup.get("packages", {}), dict[str, ControllerPackage])
-        self._meshwit: str = setup.get("meshwit", meshwit.__version__)
+        self._peer_protocol: str = setup.get("meshwit", JOB_PROTOCOL)
         self._changes: dict[str, str] = {}
         self._controllers: dict[str, Controller] = {}
         self.registry = Registry(())
@@ -215,10 +216,9 @@ class WorkerEnvironment(Codec):
             UnfitWorkerError: this process imports another version than the peer did.
             Exception: any error of a controller.
         """
-        if not are_compatible(meshwit.__version__, self._meshwit):
+        if not are_compatible(JOB_PROTOCOL, self._peer_protocol):
             raise UnfitWorkerError(
-                f"meshwit {meshwit.__version__} was installed since this peer started with {self._meshwit}: "
-                "restart the peer"
+                f"meshwit {meshwit.__version__} was installed since this peer started: restart the peer"
             )
         missing = [one for one in references if one not in self._controllers]
         if not missing:

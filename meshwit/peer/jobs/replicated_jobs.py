@@ -18,7 +18,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-import meshwit
 from meshwit import events
 from meshwit.codec import Buffer, CodecError
 from meshwit.lang import compiled_script as ir
@@ -64,6 +63,7 @@ from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.replay import RecordsTooLargeError, Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
+from meshwit.version import JOB_PROTOCOL
 
 SETTLE_S: Final = 0.1
 """Time for short tasks to end before this peer stops: the next leader would run them again, and they may have changed
@@ -231,7 +231,7 @@ class ReplicatedJobs:
             keep_s=safety.keep_s,
             standbys=safety.standbys,
             software=required_software(names, self._leader_service.owners)
-            | {"meshwit": meshwit.__version__}
+            | {"meshwit": JOB_PROTOCOL}
             | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {})
             | (PREPARED_WRITES if has_prepared_writes else {})
             | (DELIVERY if needs or needs_delivery else {}),

@@ -27,7 +27,7 @@ LATE_DELIVERY: Final = {"meshwit-late-delivery": "1"}
 PREPARED_WRITES: Final = {"meshwit-prepared-writes": "1"}
 """Required by a job with a step that peers up to version 0.1.2 would replay as single calls."""
 _OWN: Final = package_of(__name__)
-"""Peers of all releases of one meshwit protocol work for each other, so an older one may run what a newer one asks."""
+"""This package is listed with its `JOB_PROTOCOL`. Unlike with others, an older one may run what a newer one asks."""
 
 
 class ControllerVersion(msgspec.Struct, frozen=True):

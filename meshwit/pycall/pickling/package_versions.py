@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from importlib import metadata
 
+from meshwit.version import JOB_PROTOCOL
+
 _PACKAGES = ("site-packages", "dist-packages")
 
 
@@ -29,6 +31,8 @@ def version_of(name: str, module: object) -> str:
     """The version of a top-level module; empty if it is unknown, or the module is not installed."""
     if not is_installed_module(module):
         return ""
+    if name == "meshwit":  # all its releases work together, whatever their versions
+        return JOB_PROTOCOL
     version = vars(module).get("__version__")
     return str(version) if isinstance(version, str) else _recorded_version(name)  # torch has a subclass
 

@@ -123,18 +123,18 @@ def test_benign_differences_are_not_problems():
     observed = changed(
         other_meshes=("bob's",),
         seen=seen(DialOutcome.ANSWERED, OTHER),
-        versions={"den": "0.1.7"},
+        versions={"den": "9.0"},
         port=7724,
         interfaces=(Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24",)),),
     )
     assert problems(observed) == []
     texts = [each.what for each in diagnose_network(observed)]
-    for part in ("bob's", "den has 0.1.7", "7724 instead of 7723", "IPv6: not available"):
+    for part in ("bob's", "den has 9.0", "7724 instead of 7723", "IPv6: not available"):
         assert any(part in text for text in texts)
 
 
 def test_failures_come_first():
-    states = [each.state for each in diagnose_network(changed(home_fault="full", versions={"den": "9.0"}))]
+    states = [each.state for each in diagnose_network(changed(home_fault="full", firewalls=("ufw",), peers_alive=1))]
     assert states == sorted(states, key=("fail", "warn", "ok").index)
 
 

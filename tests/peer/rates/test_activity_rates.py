@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-import meshwit
 from meshwit.model.signed_records import RECORD_BYTES_MAX
 from meshwit.peer.rates.activity_rates import (
     CALLS_MAX,
@@ -35,6 +34,7 @@ from meshwit.plugins import Controller, Int, String, activity, requires_memory
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.special import Special
 from meshwit.plugins.variables import Variables
+from meshwit.version import JOB_PROTOCOL
 
 GIB = 2**30
 
@@ -198,7 +198,7 @@ def test_runnable_activities_are_measured():
 def test_controllers_have_versions():
     assert set(controller_versions(REGISTRY)) == set(REGISTRY.controllers)
     own = REGISTRY.offer.activities["NewGuid"].controller
-    assert controller_versions(REGISTRY)[own] == meshwit.__version__
+    assert controller_versions(REGISTRY)[own] == JOB_PROTOCOL
 
 
 def test_a_controller_has_the_version_of_its_distribution(monkeypatch):

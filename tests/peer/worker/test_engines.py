@@ -10,7 +10,6 @@ import numpy as np
 import psutil
 import pytest
 
-import meshwit
 from meshwit import events
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import (
@@ -23,6 +22,7 @@ from meshwit.peer.protocol.tasks import (
     WorkerProcessDied,
 )
 from meshwit.peer.sched.rate_model import RatePrior
+from meshwit.version import JOB_PROTOCOL
 from tests.peer.worker.small_engines import PATIENCE_S, Stage, Stranger, WatchedJob, small_mesh, until
 from tests.portability import IS_WINDOWS
 
@@ -323,7 +323,7 @@ def test_version_mismatch_is_refused(stage):
     """The leader's knowledge of what is installed here may be old."""
     wanted = {"meshwit": "9.0.0", "nowhere": "1.0.0"}
     why = stage.run(refused(stage, called("Lab.Anything", (1, "Int")), software=wanted))
-    assert why == f"has meshwit {meshwit.version.__version__}, the job wants 9.0.0 and has no nowhere"
+    assert why == f"has meshwit {JOB_PROTOCOL}, the job wants 9.0.0 and has no nowhere"
 
 
 def test_step_declares_versions(stage, tmp_path):
@@ -341,7 +341,7 @@ def test_step_declares_versions(stage, tmp_path):
         await job.ends()
         return opening.software
 
-    assert stage.run(main()) == {"tests": meshwit.__version__}
+    assert stage.run(main()) == {"tests": JOB_PROTOCOL}
 
 
 def test_well_behaved_stranger_is_served(stage):

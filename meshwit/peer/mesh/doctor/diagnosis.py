@@ -407,7 +407,6 @@ def _check_versions(observed: Observations) -> Iterator[Finding]:
     shown = ", ".join(f"{name} has {each}" for name, each in sorted(others.items())[:DIALLED_SHOWN_MAX])
     more = len(others) - DIALLED_SHOWN_MAX
     yield Finding(
-        state="warn" if any(_major_minor(each) != _major_minor(observed.version) for each in others.values()) else "ok",
         what=f"version: {observed.version} here; {shown}{f' and {more} more differ' if more > 0 else ''}",
         why="they work together where they can",
         do="update meshwit where it is older, from the source that it was installed from",
@@ -418,8 +417,3 @@ def _check_ipv6(observed: Observations) -> Iterator[Finding]:
     used = [each for each in observed.interfaces if not each.skipped]
     if used and not any(":" in host for each in used for host in each.hosts):
         yield Finding(what="IPv6: not available", why="IPv4 is sufficient")
-
-
-def _major_minor(version: str) -> tuple[str, ...]:
-    """The part of a version that compatible peers share: major and minor."""
-    return tuple(version.split(".")[:2])
