@@ -100,6 +100,10 @@ class FilesMade(Event, frozen=True, tag="files"):
     files: tuple[ItemFile, ...]
 
 
+EXCLUDED_BY: Final = "is excluded by"
+"""Starts the reason for leaving out a peer that the job has ruled out by name or as `home`. It needs no warning."""
+
+
 class PeersLeftOut(Event, frozen=True, tag="left-out"):
     """Peers excluded from a Grid step, with reasons by name."""
 

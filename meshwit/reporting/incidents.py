@@ -189,7 +189,9 @@ class JobIncidents:
                 yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
         yield from self.borrowed.lines()
         yield from map(earlier_run_warning, self.earlier_runs)
-        unwanted = {(name, reason): activity for (name, activity), reason in self.left_out.items() if _is_own(reason)}
+        unwanted = {
+            (name, reason): activity for (name, activity), reason in self.left_out.items() if _is_due_to_peer(reason)
+        }
         for (name, reason), activity in islice(unwanted.items(), LEFT_OUT_MAX):
             step = one_line(activity, 60) or "a step"
             yield f"{one_line(name, 60)} was left out of {step}: it {one_line(reason, 300)}"
@@ -253,9 +255,9 @@ def _is_same_item(one: Failure, other: Failure) -> bool:
     return (one.item, one.item_text, one.activity) == (other.item, other.item_text, other.activity)
 
 
-def _is_own(reason: str) -> bool:
-    """True if the exclusion is due to the peer rather than the step."""
-    return not reason.startswith("the step ")
+def _is_due_to_peer(reason: str) -> bool:
+    """True if the exclusion is due to the peer rather than the step, or the user's choice of devices."""
+    return not reason.startswith(("the step ", events.EXCLUDED_BY))
 
 
 def _format_item(failure: Failure) -> str:

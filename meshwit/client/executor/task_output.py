@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from itertools import groupby
 
 from meshwit.client.executor import progress_line
+from meshwit.events import EXCLUDED_BY
 from meshwit.lazy import lazy_pattern
 from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
@@ -33,7 +34,7 @@ def show_left_out(peers: Mapping[str, str]) -> None:
     news: dict[str, list[str]] = {}
     for name, reason in peers.items():
         key = name, _NUMBERS.sub("", reason)
-        if key not in _logged:
+        if key not in _logged and not reason.startswith(EXCLUDED_BY):
             _logged.add(key)
             news.setdefault(reason, []).append(name)
     for reason, names in list(news.items())[:DEVICES_NAMED_MAX]:

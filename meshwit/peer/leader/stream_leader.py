@@ -362,6 +362,8 @@ class StreamLeader(Leader):
             peers = dict.fromkeys(untrusted[:EXCLUDED_SHOWN_MAX], UNTRUSTED)
         if self._step.settings.runs_programs:
             peers = dict(self._step.left_out)
+        unwanted = {name for name, reason in self._step.left_out.items() if reason.startswith(events.EXCLUDED_BY)}
+        peers = {name: reason for name, reason in peers.items() if name not in unwanted}
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 

@@ -292,6 +292,17 @@ def test_pinned_caller_gets_no_exclusion_warning():
     assert not [each for each in led.events if isinstance(each, events.PeersLeftOut)]
 
 
+@pytest.mark.parametrize(
+    ("requires", "named"), [("home", []), ("home and gpu", []), ("not home and gpu", ["lap"]), ("home or gpu", ["lap"])]
+)
+def test_only_devices_that_lack_something_are_reported(requires, named):
+    workers = [peer(name, capabilities={"gpu": name != "lap"}, own=True) for name in ("here", "lap", "attic")]
+    led = StreamHarness(*workers, requires=requires, for_program=True)
+    led.appends(*range(20))
+    assert led.held and "lap" not in led.held
+    assert [name for event in led.events if isinstance(event, events.PeersLeftOut) for name in event.peers] == named
+
+
 def test_attack_member_returns_own_pickle():
     """Its result would run any code in the program that called."""
     led = calling(peer("here", capabilities={}), peer("eve", capabilities=PICKLES))

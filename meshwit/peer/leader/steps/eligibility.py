@@ -11,13 +11,14 @@ from typing import Final
 
 import msgspec
 
+from meshwit.events import EXCLUDED_BY
 from meshwit.lang.offer import Activity
 from meshwit.peer.leader.steps.step_settings import StepSettings, join_requirements
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.work_kinds import task_kinds, work_kind
 from meshwit.peer.protocol.package_versions import ControllerVersion, describe_mismatch
 from meshwit.requirements.allowed_functions import RUNS_CODE
-from meshwit.requirements.expressions import NOTHING, Has, Requirement, parse_requirement
+from meshwit.requirements.expressions import NOTHING, Every, Has, Requirement, parse_requirement
 from meshwit.requirements.installed_programs import (
     FINDS_PROGRAMS,
     conditions,
@@ -73,6 +74,8 @@ def _ineligibility_reason(
     """Why a peer cannot run a step; empty if it can."""
     if not (worker.home or settings.sends_files) and any(each.local for each in activities):
         return "the step works on files on the device that leads it"
+    if (choice := _find_excluding_choice(worker, settings.requires)) is not None:
+        return f"{EXCLUDED_BY} `{choice}`"
     if worker.lender and (reason := why_not_borrowed(activities, settings, worker.lender.kinds)):
         return reason
     if worker.controllers is not None:
@@ -90,6 +93,15 @@ def _ineligibility_reason(
         is_untrusted = f"lacks {RUNS_CODE}" in unmet and not (worker.own or worker.lender)
         return UNTRUSTED if is_untrusted else " and ".join(unmet)
     return ""
+
+
+def _find_excluding_choice(worker: WorkerPeer, requires: Requirement) -> Requirement | None:
+    """Return the part of a requirement that rules a peer out for which device it is, whatever it can do."""
+    for part in requires.parts if isinstance(requires, Every) else (requires,):
+        is_choice = all(condition.name in ("home", "peer") for condition in conditions(part))
+        if is_choice and (offered := worker.offered) is not None and not part.met_by(offered):
+            return part
+    return None
 
 
 def why_not_borrowed(activities: Sequence[Activity], settings: StepSettings, kinds: Collection[str]) -> str:
