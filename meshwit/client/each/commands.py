@@ -67,7 +67,10 @@ def open_job_streams(
     here: bool,
     kind: str = "each",
 ) -> RunStreams:
-    """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError."""
+    """Check what all runs need, and find the peer that leads them. Raises ValueError, OSError and PeerError.
+
+    `kind` begins the job's name. A build, whose runs have no common `command`, passes its whole command line there.
+    """
     FolderListing(Path.cwd())
     if options.live and placement.duplicates:
         raise ValueError("--live cannot be combined with --duplicates, since both attempts would write the same files")
@@ -80,4 +83,4 @@ def open_job_streams(
     program = CommandNeeds(command, Path.cwd(), os.environ).program
     name = one_line(display_path(os.fsencode(f"{kind} {command}")), 60)
     placement = placement._replace(program=program, local_paths=options.local_paths, has_live_paths=bool(options.live))
-    return RunStreams(peer, name, placement, warn)
+    return RunStreams(peer, name, placement, warn, command or kind)

@@ -56,6 +56,7 @@ from meshwit.workspace.file_view.availability import (
 )
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.folder_listing import Audience
+from meshwit.workspace.paths import display_path
 
 if TYPE_CHECKING:
     from meshwit.client import session
@@ -118,6 +119,7 @@ class RunStreams:
         peer: leads the job; None to run in this process alone.
         name: of the job.
         warn: receives a line for each device that is left out, and each reason for waiting.
+        command: what `meshwit status` shows as the job's command.
 
     Attributes:
         folder: prepares the runs, for the devices that may get them.
@@ -129,9 +131,15 @@ class RunStreams:
     """
 
     def __init__(
-        self, peer: ControlClient | None, name: str, placement: Placement, warn: Callable[[str], None]
+        self,
+        peer: ControlClient | None,
+        name: str,
+        placement: Placement,
+        warn: Callable[[str], None],
+        command: str = "",
     ) -> None:
         self.peer = peer
+        self._command = os.fsencode(command).decode(errors="replace")
         self.borrows, self.borrowed = placement.queue is not None and placement.queue.borrow, BorrowedWork()
         if self.borrows and peer is None:
             raise PeerError(*NEEDS_PEER)
@@ -372,6 +380,8 @@ class RunStreams:
             calling=calling,
             duplicates=duplicates,
             queue=queue,
+            command=self._command,
+            folder=display_path(os.fsencode(self.folder.folder)),
         )
         on_event = (lambda _: None) if devices.endswith("home") else self._show
         return remote_streams.open_stream(self.peer, asked, Codec([self.store.wire_type()]), on_event)

@@ -137,6 +137,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
         calling: the program that opens it, whose place the worker processes of this device take.
         queue: makes it queue like a script job, with that title and priority.
         part_of: a job led here whose tasks these are. The stream has its place in the queue, and is not listed.
+        command, folder: what the job runs and where, for `meshwit status` on this device.
     """
 
     activity: str
@@ -150,6 +151,8 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     queue: JobOptions | None = None
     duplicates: bool = False
     part_of: str = ""
+    command: str = ""
+    folder: str = ""
 
 
 class Items(msgspec.Struct, frozen=True, tag="items"):

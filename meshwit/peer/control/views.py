@@ -368,7 +368,8 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         overdue: names a running item that takes much longer than the finished ones; empty if there is none.
         time_summary: the closing line of a completed job, with its time on one device and its largest loss.
         has_timeline: its leader has a timeline, although it is a `program`.
-        command, folder: of a job whose folder was sent ahead, if one of its owner's devices is asked for it.
+        command, folder: set only if this job was asked for. The device that runs an attached command knows them,
+            and so do its owner's devices if the job's folder was sent ahead.
         protection: whether it can end without its submitter, which leads it: `protected: …` or `not protected…`.
     """
 

@@ -32,6 +32,8 @@ KEPT_MAX: Final = 32
 """Runs that are listed; the oldest that have ended go first."""
 WHOLE_MAX: Final = 8
 """How many recently finished runs keep their full event log; the rest keep only persistent events."""
+COMMAND_CHARS_MAX: Final = 4000
+"""A longer command is truncated, because all summaries are stored again whenever a job makes progress."""
 
 
 class CallerJob:
@@ -42,6 +44,7 @@ class CallerJob:
         self.id, self._first_stream = earlier.id if earlier else job.id, job.id
         self._earlier_total = earlier.total if earlier else 0
         self.name = name
+        self.command = self.folder = ""
         self.ticket = job.ticket or JobTicket("", interactive=True)
         self.started = job.started
         self.ended_at = 0.0
@@ -126,7 +129,7 @@ class CallerJob:
         return (JobState.CANCELLED if self.is_cut else JobState.COMPLETED).value
 
     def view(self, leader: str) -> JobView:
-        """The run as a job."""
+        """Describe the run as a job. This includes its command, which must not be sent to other peers."""
         peers: Counter[str] = Counter()
         for step in self.progress.values():
             peers.update(step.peers)
@@ -156,6 +159,8 @@ class CallerJob:
             overdue=describe_overdue(next((job.overdue for job in self.open.values()), []), self.kind),
             time_summary=self.times.summarize() if self.times and self.state == JobState.COMPLETED.value else "",
             has_timeline=self.timeline is not None,
+            command=self.command,
+            folder=self.folder,
         )
 
 
@@ -177,14 +182,16 @@ class CallerJobs:
                 return self._runs.pop(caller).view("")
         return self.summaries.earlier.pop(job, None) if self.summaries else None
 
-    def opened(self, job: RunningJob) -> None:
-        """Note a stream of a caller."""
+    def opened(self, job: RunningJob, command: str = "", folder: str = "") -> None:
+        """Note a stream of a caller, with its command and folder if it runs programs."""
         assert job.calling is not None
         caller = job.calling.tenant.partition("-")[0]
         run = self._runs.get(caller) or CallerJob(
             job, job.calling.name or "program", self._take_continued(job.calling.continues)
         )
         self._runs[caller] = run
+        run.command = command if len(command) <= COMMAND_CHARS_MAX else f"{command[:COMMAND_CHARS_MAX]}…"
+        run.folder = folder
         run.add(job)
         if (summaries := self.summaries) is not None:
             job.feed.watch(lambda _: summaries.save_soon(), after=0)
@@ -201,8 +208,17 @@ class CallerJobs:
                 self.summaries.earlier[view.id] = view  # it can be resumed
 
     def views(self, leader: str) -> list[JobView]:
-        """Views of the runs that have made a call, or are in the queue."""
-        return [*(self.summaries.earlier.values() if self.summaries else ()), *self._list_current(leader)]
+        """List the runs that have made a call, or are in the queue.
+
+        Other people can see this list, so it omits commands and folders, which may hold secrets.
+        """
+        views = [*(self.summaries.earlier.values() if self.summaries else ()), *self._list_current(leader)]
+        return [msgspec.structs.replace(view, command="", folder="") for view in views]
+
+    def describe_command(self, id: str) -> dict[str, str]:
+        """Return the `command` and `folder` for the view of a job, or nothing if it is no attached command."""
+        run = self.find(id) or (self.summaries.earlier.get(id) if self.summaries else None)
+        return {"command": run.command, "folder": run.folder} if run and run.command else {}
 
     def _list_current(self, leader: str) -> list[JobView]:
         return [run.view(leader) for run in self._runs.values() if run.progress or run.ticket.submitted_at]

@@ -244,7 +244,7 @@ class JobRequests:
         if asked.calling is not None:
             job.feed.watch(report, after=0)  # the first ones came as it started
         if asked.calling is not None and whole is None:
-            self.known_jobs.callers.opened(job)
+            self.known_jobs.callers.opened(job, asked.command, asked.folder)
         if queue is not None and queue.borrow:
             job.borrows, job.verifies_all, job.keeps_unchecked = True, queue.verify_all, queue.keep_unchecked
             self.engine.leader_service.on_borrowing(job)

@@ -175,12 +175,16 @@ class QueuedJobs(JobRequests):
                 owned.append(self._with_owner(view, ticket, tasks[view.id]))
                 limits[owned[-1].owner_id] = self._policy.owner_of(ticket).slots_max
         return [
-            msgspec.structs.replace(view, **self.deliveries.describe_command(view.id)) if wanted and view.kind else view
+            self._with_command(view) if wanted and view.kind else view
             for view in self._with_awaited(with_waiting(owned, limits, tasks.total(), time.time()))
             if view.id.startswith(wanted)
             or view.id in matching
             or wanted in (view.name.casefold(), view.title.casefold())
         ]
+
+    def _with_command(self, view: JobView) -> JobView:
+        fields = self.known_jobs.callers.describe_command(view.id) or self.deliveries.describe_command(view.id)
+        return msgspec.structs.replace(view, **fields)
 
     def _with_owner(self, view: JobView, ticket: JobTicket, slots: int) -> JobView:
         owner = self._policy.owner_of(ticket)
