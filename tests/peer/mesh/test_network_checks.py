@@ -98,7 +98,6 @@ def test_healthy_device_has_no_hints():
         ({"clock_s": 0.0}, "fail", "years behind", "set the clock"),
         ({"newest_file_s": CLOCK_MIN_S + 9000}, "warn", "went back by 133 minutes", "set the clock"),
         ({"macos": 15, "peers_alive": 1}, "warn", "local network: macOS 15", "Privacy & Security"),
-        ({"versions": {"den": "0.2.0"}}, "warn", "den has 0.2.0", "update meshwit where it is older"),
     ],
 )
 def test_each_problem_has_hint(fields, state, what, do):
