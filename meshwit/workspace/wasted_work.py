@@ -26,6 +26,7 @@ _REMEDIES: Final = {
     DiscardReason.UNSENT: "--with {path} sends it from the start",
     DiscardReason.CONFLICT: f"give each run a file of its own, or use -j1; {_AS_STATE}",
     DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
+    DiscardReason.FAILURE: f"if the runs fail here too, correct the command; otherwise {_AT_HOME}",
     DiscardReason.SPECIAL: _IN_PLACE,
     DiscardReason.OUTSIDE: _IN_PLACE,
     DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",

@@ -208,6 +208,8 @@ def each(
             raise ValueError("--header takes only `:`")
         local_jobs, delay_s = parse_jobs(jobs or "0", usable_cores()), parse_duration(delay, "--delay")
         halting, variables = Halting(halt), [name for names in env or () for name in names.split(",")]
+        if assigned := next((name.partition("=")[0] for name in variables if "=" in name), ""):
+            print_message(f"warning: --env takes a name, and sets no value: write `{assigned}=VALUE meshwit each ...`")
         options = CommandOptions(
             include or (),
             variables,
