@@ -100,7 +100,8 @@ def test_a_report_shows_what_runs_did_without_the_secrets_of_another_shell():
         shell = desk.shell("job")
         shell("echo confidential > input")
         shell("PIN=hunter2 meshwit each --env PIN --cache --title copy 'cp input output; echo {} $PIN' ::: swordfish")
-        shell("each --env PIN=hunter2 true hunter2 ::: 1; meshwit exec echo hunter2")
+        assert "--env takes a name" in shell("each --env PIN=hunter2 true hunter2 ::: 1").stderr
+        shell("meshwit exec echo hunter2")
         first = shell("each --detach 'sleep {}; echo hunter2' ::: 600").stdout.strip()
         second = shell(f"each --detach --after {first} echo hunter2 ::: 1").stdout.strip()
         invitations = [shell(f"meshwit invite {option}").stdout.split()[0] for option in ("", "--token")]

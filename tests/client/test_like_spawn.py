@@ -161,3 +161,39 @@ def test_a_global_that_was_not_sent_is_explained(run):
 
 def test_a_generator_within_an_argument_causes_no_warning(run):
     assert run("-c", NOTES).stderr == ""
+
+
+MODIFYING_INITIALIZER = """
+import multiprocessing, sqlite3, sys, types, meshwit, numpy
+
+settings, handles, model = {"gain": 1}, {}, types.SimpleNamespace(layers=[[]])
+weights, unit = numpy.zeros((300, 300), order="F"), ["m"]
+
+class Limits:
+    top, names = 0, []
+
+def prepare(gain):
+    settings["gain"] = weights[0, 0] = Limits.top = report.gain = gain
+    handles["database"] = sqlite3.connect(":memory:", check_same_thread=False)
+    model.layers[0].append(unit[0])
+    Limits.names.append("a")
+
+def report(_):
+    return settings, list(handles), model.layers, float(weights.sum()), Limits.top, Limits.names, report.gain
+
+if __name__ == "__main__":
+    for make_pool in (multiprocessing.get_context("spawn").Pool, meshwit.Pool):
+        with make_pool(1, prepare, (10,)) as pool:
+            print(pool.map(report, range(2)))
+    with meshwit.Executor(1, initializer=prepare, initargs=(10,)) as executor:
+        print(list(executor.map(report, range(2))))
+        unit[0] = "km"
+        print(executor.submit(lambda: unit[0]).result())
+"""
+
+
+def test_calls_see_what_an_initializer_has_modified_in_place(run, tmp_path):
+    (script := tmp_path / "modifying.py").write_text(MODIFYING_INITIALIZER)
+    expected, of_pool, of_executor, only_read = run(str(script)).stdout.splitlines()
+    assert of_pool == of_executor == expected
+    assert only_read == "km"

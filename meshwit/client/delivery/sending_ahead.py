@@ -12,6 +12,7 @@ from meshwit.blob import size_text
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.model.display_text import sanitize
+from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.delivery.messages import SendingView
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 
@@ -58,7 +59,9 @@ def await_standby(peer: ControlClient, job: str, say: Callable[[str], None]) -> 
     elif not view.is_over:
         reasons = "; ".join(f"{name}: {reason}" for name, reason in sorted(view.refused.items())[:REASONS_SHOWN])
         say(sanitize(f"no other device can continue the job{reasons and f' ({reasons})'}: {KEEP_ON}"))
-    elif any(listed.state == "failed" for listed in peer.jobs_like(job)):
+    elif not (states := {listed.state for listed in peer.jobs_like(job)}).isdisjoint(UNFINISHED):
+        say(f"another device took over the job before all of it was sent: {KEEP_ON}")
+    elif "failed" in states:
         say(f"the job has failed already; for the reason: meshwit result {job}")
     else:
         say(f"the job has already ended on this device: meshwit status {job}")

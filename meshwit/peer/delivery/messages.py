@@ -91,7 +91,7 @@ class SendingView(msgspec.Struct, frozen=True):
         stored: these can continue the job.
         receiving: the bytes that these have so far.
         refused: why these cannot.
-        is_over: the job has ended, so nothing needs to be sent.
+        is_over: the job has ended or has another leader, so nothing more is sent.
         awaits_software: the programs that its first runs use, if it has any, have yet to follow.
         is_sending_software: some are on their way.
         obstacle: why the devices that store the job could not finish it.

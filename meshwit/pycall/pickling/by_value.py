@@ -35,6 +35,7 @@ from meshwit.pycall.pickling.class_pickles import (
     make_class_without_hooks,
 )
 from meshwit.pycall.pickling.function_globals import complete_globals, optional_globals, reduce_context_variable
+from meshwit.pycall.pickling.namespace_watch import NamespaceWatch
 from meshwit.pycall.pickling.native_paths import loads
 from meshwit.pycall.pickling.process_generators import generator_reducers
 from meshwit.pycall.pickling.used_names import names_in, submodules
@@ -74,16 +75,18 @@ class FunctionLoader:
         self._initial: dict[str, Any] = {}
 
     def initialize(self, data: bytes) -> None:
-        """Call a pickled function with its arguments; the globals it sets are shared by all functions."""
+        """Call a pickled function with its arguments; all functions share the globals that it sets or modifies."""
         (function, arguments), made = _with_namespaces(data)
-        before = [(found, dict(found)) for found in made]
+        watches = list(map(NamespaceWatch, made))
+        class_watches = {kind: NamespaceWatch(vars(kind)) for kind in list(_given_names)}
         try:
             function(*arguments)
         except Exception as reason:
             message = f"the initializer failed: {type(reason).__name__}: {reason}"
             raise RuntimeError(message).with_traceback(reason.__traceback__) from None
-        for found, old in before:
-            self._initial |= {name: value for name, value in found.items() if name not in old or value is not old[name]}
+        for watch in watches:
+            self._initial |= watch.list_changed()
+        _initial_attributes.update({kind: watch.list_changed() for kind, watch in class_watches.items()})
 
     def load(self, data: bytes) -> Any:
         """Load a function. Raises pickle errors."""
@@ -198,6 +201,8 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
 
 _is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDictionary()
 _given_names: weakref.WeakKeyDictionary[type, set[str]] = weakref.WeakKeyDictionary()
+_initial_attributes: dict[type, dict[str, Any]] = {}
+"""What an initializer has changed in classes. Each later pickle of such a class would reset that."""
 
 
 def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:
@@ -209,6 +214,9 @@ def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any])
                 delattr(kind, name)
         _given_names[kind] = set(state[0])
         set_state(kind, state)
+        for name, value in _initial_attributes.get(kind, {}).items():
+            if vars(kind).get(name) is not value:
+                setattr(kind, name, value)
         for name, attributes in state[1].get(MEMBERS, {}).items():
             vars(getattr(kind, name)).update(attributes)
 
