@@ -77,7 +77,7 @@ def test_main_module_side_effects_apply(run, tmp_path):
 
 
 HINTS = """
-import meshwit, pandas
+import types, meshwit, pandas
 
 @pandas.api.extensions.register_dataframe_accessor("geo")
 class Geo:
@@ -87,7 +87,7 @@ class Geo:
 with meshwit.Executor() as executor:
     print(executor.submit(lambda: pandas.DataFrame().geo).exception().__notes__[0])
     try:
-        list(executor.map(abs, [executor.submit(abs, -1)]))
+        executor.submit(len, types.SimpleNamespace(part=executor.submit(abs, -1))).result()
     except TypeError as error:
         print(error.__notes__[0])
 """

@@ -109,8 +109,9 @@ def test_jobs_without_any_run_on_the_submitter(tmp_path):
         "id -un 0; id -un 54321 2> /dev/null || echo unknown; cat {}",
         "cat ~/tables/head ~/data/{}/deep/part",
         "grep -rh . ~/data/{} | sort -T /tmp",
+        "cp {} ~/tables/{}.new; mkdir -p ~/data/new/{}; cat ~/tables/{}.new; rm ~/tables/{}.new; rmdir ~/data/new/{}",
     ],
-    ids=["owner", "unknown_user", "second_outside_file", "outside_folder"],
+    ids=["owner", "unknown_user", "second_outside_file", "outside_folder", "outside_outputs"],
 )
 def test_a_scheduled_job_has_what_no_run_has_used(run, monkeypatch):
     monkeypatch.delenv("SHELL", raising=False)

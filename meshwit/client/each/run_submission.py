@@ -127,7 +127,7 @@ def _find_programs(plan: CommandPlan, runs: Sequence[RunInput]) -> list[NamedPro
 
 def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
     folder, variables = Path.cwd(), dict(os.environ)
-    seen: set[str] = set()
+    seen, output_folders = set[str](), set[str]()
     yield from (glob.escape(path) if os.path.lexists(path) else path for path in plan.options.include)
     for run in runs:
         command = plan.template.command(Inputs(run.values, run.number), os.path.lexists)
@@ -140,4 +140,7 @@ def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
                 yield glob.escape(path)
             elif "*" in command and any(glob.iglob(path)):  # otherwise a star stands for a name that it computes
                 yield path
+            elif needs.outside and (parent := os.path.dirname(path)) not in output_folders:
+                output_folders.add(parent)
+                yield glob.escape(path)  # one new file is enough to have its folder listed
         seen |= needs.outside_paths

@@ -90,7 +90,11 @@ class FolderArrival:
         forked = differing - (of_others - self.withheld)
         if IS_DEBUGGING:
             log_debug("delivering to %s: %s", log.folder, describe_changes(changes))
-            log_debug("not as the job knew them: %s; of these, edited by others: %s", differing, of_others)
+            for path in differing:
+                origin = "this job" if self._is_from_job(path) else "an interrupted delivery"
+                log_debug(
+                    "%r is not as the job knew it, because of %s", path, "others" if path in of_others else origin
+                )
         # Two leaders may both have updated a file. The run that built on the other version is then repeated.
         if self._may_reject and not forked.isdisjoint(change_set.updated):
             log.append(replace(logged, is_rejected=True))
@@ -176,6 +180,7 @@ class FolderArrival:
             or self.state.find(path).entry.kind is not EntryKind.ABSENT
         ):
             return False
+        # A delivered file gets exactly the time of its change. If that never reached the disk, the file is empty.
         return stat.S_ISREG(status.st_mode) and (status.st_mtime_ns == change.modified_ns or not status.st_size)
 
     def _is_from_job(self, path: bytes) -> bool:

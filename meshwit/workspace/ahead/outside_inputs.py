@@ -67,7 +67,9 @@ def _match_named(manifest: FolderManifest) -> Iterator[bytes]:
         known = manifest.entries.get(pattern)
         is_sent = known is not None and known.kind is not EntryKind.LINK
         if not is_sent and b"\0" not in pattern:
-            yield from glob.iglob(os.path.join(glob.escape(manifest.folder), pattern))
+            matches = glob.glob(os.path.join(glob.escape(manifest.folder), pattern))
+            # What does not exist yet may be an output, which needs the folders above it.
+            yield from matches or [os.path.join(manifest.folder, pattern)]
 
 
 def _walk(top: bytes) -> Iterator[bytes]:

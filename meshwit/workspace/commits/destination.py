@@ -217,6 +217,9 @@ class Destination:
             for path, action in verdict.actions.items():
                 seen, now = attempt.seen.get(path, ABSENT_ENTRY), current[path].entry
                 log_debug("%s %r; it saw %s, and there is %s", action.name, path, seen.version, now.version)
+                log_debug(
+                    "overwritten unread: %s; from this job: %s", path in verdict.overwritten, current[path].is_from_job
+                )
         plan = TransactionPlan(self._folder, journal, attempt, current, label)
         plan.add(verdict.actions)
         if record.note is not None:

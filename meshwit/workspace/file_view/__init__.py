@@ -4,6 +4,7 @@ Theory of operation. A task's root folder is a FUSE mount, which `mounted_view` 
 
 1. `filesystem` gives it the meaning and the permissions that it would have on the caller's disk.
 2. `write_layer` lays the task's own changes over the caller's tree. `read_tracking` notes each use of that tree.
+   The bytes of a written file are in a `nodes.PrivateContent`, which copies the caller's only when it has to.
 3. A `FileSource` supplies the tree: `caller_files` on the caller's device, and `remote_files` elsewhere. That one sends
    `queries` through both peers to `exports`, and finds the contents among the cached `blocks`.
 
