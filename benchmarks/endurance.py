@@ -27,8 +27,8 @@ from benchmarks.failover.crew import CONTROLLER, end_all, started_with, until
 from benchmarks.loopback import Peers
 from benchmarks.options import end_on_signals
 from benchmarks.ratio import Verdict, at_most, tell
-from meshwit.cli.hosting import json_log, log_file
-from meshwit.files import cache_budget
+from meshwit.cli.hosting import json_log
+from meshwit.files import cache_budget, log_file
 from meshwit.peer.replication.store import history_store, job_store
 from meshwit.workspace.commits import undo
 

@@ -17,6 +17,8 @@ from typing import Final
 from meshwit.programs.shell_syntax import UNKNOWN, ShellScanner, Word
 
 SCRIPT_BYTES_MAX: Final = 64 * 1024
+COMPUTED: Final = "..."
+"""Stands for a name that is unknown, and so matches no file."""
 _INSIDE_WORD: Final = re.compile(r"""[\s=,:;'"()<>|@\[\]]+|^-[A-Za-z]""")
 """Separates the paths in `--in=a.txt`, `-Iinclude` and `open('a.txt')`."""
 _SERIES: Final = re.compile(r"%0?\d*d|\{[^{}]*(?:,|\.\.)[^{}]*\}")
@@ -50,6 +52,7 @@ class CommandNeeds:
         operands: the paths that it names other than as the target of `>` or `>>`.
         programs: all words that it runs by name.
         outside_paths: all paths and patterns that it names outside the folder, or in their absolute form.
+        spelled_outside: the same, but with `COMPUTED` instead of a wildcard for an end that the command computes.
         sources: its own, and those of its functions and scripts.
     """
 
@@ -74,6 +77,7 @@ class CommandNeeds:
         self.programs: dict[str, None] = {}
         self.outside = ""
         self.outside_paths: set[str] = set()
+        self.spelled_outside: set[str] = set()
         self.sources: list[str] = []
         self.variables: dict[str, str] = {}
         self._folder, self._environment = folder, environment
@@ -147,6 +151,7 @@ class CommandNeeds:
         if known.startswith(("/", "~", "..")):
             home = self._environment.get("HOME", "~") if known.startswith("~/") else known[0]
             self.outside_paths.add(home + known[1:] + "*" * (UNKNOWN in text))
+            self.spelled_outside.add(home + known[1:] + COMPUTED * (UNKNOWN in text))
         if root := re.match(r"~[^/]*|/[^/]+|/$|[A-Za-z]:/", known):  # it does not exist for `sed /x/d`
             if self._has_top(root[0]):
                 self.outside = self.outside or known

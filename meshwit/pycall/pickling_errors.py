@@ -20,7 +20,7 @@ def annotate_pickling_error(
     """The pickling error, with a note naming the unpicklable object."""
     culprit = next(_culprits(function, arguments, named or {}), "")
     if any(isinstance(value, Future) for value in (*arguments, *(named or {}).values())):
-        reason.add_note("only `submit` takes a future as an argument: pass its `result()`")
+        reason.add_note("a future cannot be an argument here: pass its `result()`")
     elif culprit:
         reason.add_note(f"{culprit} cannot leave this process: create it inside the function")
     return reason

@@ -4,12 +4,14 @@ import json
 import os
 import subprocess
 import sys
+from concurrent.futures import Future
 from functools import cache
 from multiprocessing import reduction
 from pathlib import Path
 
 import pytest
 
+from meshwit.pycall.pickling_errors import annotate_pickling_error
 from tests.client.program import like_spawn
 
 pytestmark = pytest.mark.also_in("lowest")
@@ -77,7 +79,7 @@ def test_main_module_side_effects_apply(run, tmp_path):
 
 
 HINTS = """
-import types, meshwit, pandas
+import meshwit, pandas
 
 @pandas.api.extensions.register_dataframe_accessor("geo")
 class Geo:
@@ -86,18 +88,18 @@ class Geo:
 
 with meshwit.Executor() as executor:
     print(executor.submit(lambda: pandas.DataFrame().geo).exception().__notes__[0])
-    try:
-        executor.submit(len, types.SimpleNamespace(part=executor.submit(abs, -1))).result()
-    except TypeError as error:
-        print(error.__notes__[0])
 """
 
 
 @pytest.mark.long
-def test_errors_name_a_missing_registration_and_a_future(run):
+def test_errors_name_a_missing_registration(run):
     pytest.importorskip("pandas")
-    registration, future = run("-c", HINTS).stdout.splitlines()
-    assert "`DataFrame.geo`" in registration and "`result()`" in future
+    assert "`DataFrame.geo`" in run("-c", HINTS).stdout
+
+
+def test_a_future_that_cannot_be_sent_is_explained():
+    """Executors wait for such an argument, but a named map must store it."""
+    assert "`result()`" in annotate_pickling_error(TypeError(), abs, (Future(),)).__notes__[0]
 
 
 STREAMS = """
@@ -167,7 +169,7 @@ MODIFYING_INITIALIZER = """
 import multiprocessing, sqlite3, sys, types, meshwit, numpy
 
 settings, handles, model = {"gain": 1}, {}, types.SimpleNamespace(layers=[[]])
-weights, unit = numpy.zeros((300, 300), order="F"), ["m"]
+weights, unit = numpy.zeros((300, 300), order="F"), ["m", sys.stderr]
 
 class Limits:
     top, names = 0, []

@@ -152,6 +152,15 @@ def test_the_map_ends_without_its_submitter(mesh, place, case):
         assert copied.pop(f"map-{job}.pickle") and copied == kind.outputs
 
 
+def test_status_says_whether_a_map_is_protected(mesh, place):
+    kind, shell = place()
+    job, _ = mesh.start_midway(shell, kind.submit(shell.folder.name))
+    with mesh.client(mesh.laptop) as client:
+        client.pause_job(job)
+    mesh.wait(job, lambda view: view["protection"].startswith("protected:"))
+    assert "d0 may be switched off" in shell(f"meshwit status {job}").stdout
+
+
 def test_calls_wait_for_files_that_were_not_sent(mesh, place):
     kind, shell = place(read=OWN_EXTRA)
     submitted = shell(kind.submit(shell.folder.name))

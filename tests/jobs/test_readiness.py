@@ -130,7 +130,7 @@ def test_the_requirements_of_a_script_are_known_before_it_runs(options, named):
         (["link", "../data/a"], 200, ["data/a", "data/deep/b"], ""),
         (["../data", "../c"], 150, ["c"], "data"),
         (["../c"], 99, [], "/c"),
-        (["..", "/", "/tmp", "/dev/null", "/dev/stdout"], 1000, [], ""),
+        (["..", "/", "/tmp", "/usr", "../d*", "../data/new", "/dev/null", "/dev/stdout"], 1000, [], ""),
         (["/proc/cpuinfo"], 1000, [], "/proc/cpuinfo"),
     ],
 )

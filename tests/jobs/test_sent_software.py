@@ -109,7 +109,7 @@ def test_jobs_without_any_run_on_the_submitter(tmp_path):
         "id -un 0; id -un 54321 2> /dev/null || echo unknown; cat {}",
         "cat ~/tables/head ~/data/{}/deep/part",
         "grep -rh . ~/data/{} | sort -T /tmp",
-        "cp {} ~/tables/{}.new; mkdir -p ~/data/new/{}; cat ~/tables/{}.new; rm ~/tables/{}.new; rmdir ~/data/new/{}",
+        "cp -v {} ~/tables/{}.new; rm ~/tables/{}.new; mkdir -v ~/data/$(cat {})2; rmdir ~/data/$(cat {})2",
     ],
     ids=["owner", "unknown_user", "second_outside_file", "outside_folder", "outside_outputs"],
 )

@@ -135,12 +135,12 @@ def _list_named(plan: CommandPlan, runs: Sequence[RunInput]) -> Iterator[str]:
         named = {*needs.paths, *needs.append_only, *((needs.outside, *run.values) if needs.outside else ())}
         yield from (glob.escape(path) for path in named if path != "." and os.path.lexists(path))
         yield from needs.patterns
-        for path in needs.outside_paths - seen:
+        for path in needs.spelled_outside - seen:
             if os.path.lexists(path):
                 yield glob.escape(path)
-            elif "*" in command and any(glob.iglob(path)):  # otherwise a star stands for a name that it computes
+            elif any(glob.iglob(path)):
                 yield path
             elif needs.outside and (parent := os.path.dirname(path)) not in output_folders:
                 output_folders.add(parent)
                 yield glob.escape(path)  # one new file is enough to have its folder listed
-        seen |= needs.outside_paths
+        seen |= needs.spelled_outside

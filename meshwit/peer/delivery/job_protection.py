@@ -48,6 +48,7 @@ else:
     script_inputs = lazy_module("meshwit.peer.delivery.script_inputs")
 
 CHECK_EVERY_S: Final = 1.0
+_REPORTED_KINDS: Final = JobKind.SCRIPT, JobKind.EACH, JobKind.MAP
 _ROUNDS_MAX: Final = 3
 """Each round sends what the job has written during the one before. The rest goes with the records."""
 
@@ -77,7 +78,7 @@ class JobProtection:
         return job in self._wanted and self._deliveries.sending.can_protect(peer)
 
     def _watch_sent_job(self, running: RunningJob, spec: JobSpec) -> None:
-        if spec.has_folder and spec.submitter == self._engine.me and spec.ticket.kind in (JobKind.SCRIPT, JobKind.EACH):
+        if spec.has_folder and spec.submitter == self._engine.me and spec.ticket.kind in _REPORTED_KINDS:
             self._run_beside(running, self._report_standbys(running, (), is_announced=False))
 
     def _run_beside(self, running: RunningJob, work: Coroutine[Any, Any, None]) -> None:

@@ -99,7 +99,10 @@ class StepAdmission:
     def set_environment(self, job: str, environment: CallerEnvironment) -> None:
         """Apply a command's environment to later steps of a job led here, overriding earlier ones."""
         earlier = self._caller_environment.pop(job, environment)
-        self._caller_environment[job] = CallerEnvironment(earlier.variables | environment.variables, environment.umask)
+        merged = CallerEnvironment(earlier.variables | environment.variables, environment.umask)
+        # Jobs from one terminal have equal environments, and a copy for each would add up to megabytes.
+        latest = next(reversed(self._caller_environment.values()), merged)
+        self._caller_environment[job] = latest if latest == merged else merged
         if len(self._caller_environment) > ENVIRONMENTS_MAX:
             del self._caller_environment[next(iter(self._caller_environment))]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import pickle
 from collections.abc import Mapping
@@ -47,12 +48,16 @@ def _digest(value: object) -> bytes | None:
 
 
 class _StatePickler(pickle.Pickler):
-    """Represents definitions by their identity, since those of the caller's main file cannot be found by name."""
+    """Represents definitions, and handles such as open files, by their identity."""
 
     def reducer_override(self, value: object) -> Any:
-        if issubclass(type(value), FunctionType | type | ModuleType) and value is not int:
-            return int, (id(value),)
-        return NotImplemented
+        if value is int:
+            return NotImplemented
+        # The definitions of the caller's main file cannot be found by name.
+        if not issubclass(type(value), FunctionType | type | ModuleType):
+            with contextlib.suppress(Exception):  # an object can refuse with any error
+                return value.__reduce_ex__(5)
+        return int, (id(value),)
 
 
 class _HashingFile:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from meshwit.blob import size_text
 from meshwit.system import SYSTEM, known_tools
 from meshwit.workspace.ahead.manifest import OTHER_ENTRIES_MAX, FolderManifest
+from meshwit.workspace.ahead.stand_in import is_system_path
 from meshwit.workspace.entries import EntryKind
 from meshwit.workspace.paths import display_path, parents
 
@@ -34,7 +35,7 @@ def find_outside_inputs(manifest: FolderManifest, room: int) -> OutsideInputs:
     """Choose the inputs that fit into `room` bytes. A folder goes whole or not at all, since a part protects no job."""
     paths: dict[bytes, None] = {}
     unsent, total = "", 0
-    for named in _match_named(manifest):
+    for named, is_literal in _match_named(manifest):
         if _is_of_kernel(named):
             # Every device has `/dev/null` and the link `/dev/stdout`, but not this one's `/dev/shm/table`.
             if os.path.isfile(named) and not os.path.islink(named):
@@ -45,7 +46,8 @@ def find_outside_inputs(manifest: FolderManifest, room: int) -> OutsideInputs:
             continue
         # The listing of each folder on the way includes the links that lead to the input.
         paths |= dict.fromkeys(map(os.path.realpath, parents(named)))
-        if not _may_be_input(real, manifest.folder):
+        # A fragment such as the `/*` in a script's `folder + "/*"` matches folders that the job never uses.
+        if not _may_be_input(real, manifest.folder) or (os.path.isdir(real) and not is_literal):
             paths[real] = None
             continue
         tree = list(itertools.islice(_walk(real), OTHER_ENTRIES_MAX + 1))
@@ -62,14 +64,16 @@ def find_outside_inputs(manifest: FolderManifest, room: int) -> OutsideInputs:
     return OutsideInputs(list(paths), unsent)
 
 
-def _match_named(manifest: FolderManifest) -> Iterator[bytes]:
+def _match_named(manifest: FolderManifest) -> Iterator[tuple[bytes, bool]]:
+    """Yield each named path that may lead out of the folder, and whether it is named without a wildcard."""
     for pattern in manifest.named:
         known = manifest.entries.get(pattern)
-        is_sent = known is not None and known.kind is not EntryKind.LINK
-        if not is_sent and b"\0" not in pattern:
-            matches = glob.glob(os.path.join(glob.escape(manifest.folder), pattern))
-            # What does not exist yet may be an output, which needs the folders above it.
-            yield from matches or [os.path.join(manifest.folder, pattern)]
+        if b"\0" in pattern or (known is not None and known.kind is not EntryKind.LINK):
+            continue
+        absolute = os.path.join(glob.escape(manifest.folder), pattern)
+        # What does not exist yet may be an output, which needs the folders above it.
+        for path in glob.glob(absolute) or [os.path.join(manifest.folder, pattern)]:
+            yield path, glob.escape(path) == absolute
 
 
 def _walk(top: bytes) -> Iterator[bytes]:
@@ -88,10 +92,11 @@ def _is_of_kernel(path: bytes) -> bool:
 def _may_be_input(path: bytes, folder: bytes) -> bool:
     """Whether a real path can be an input of a job in this folder.
 
-    Commands name the folders above their own and the temporary ones as places, as in `cd ..` or `sort -T /tmp`.
+    Commands name the folders above their own, the temporary ones and the system's as mere places, as in `cd ..`,
+    `sort -T /tmp` or `--prefix=/usr`.
     """
     if (folder + b"/").startswith(path.rstrip(b"/") + b"/") or _is_of_kernel(path):
         return False
     if os.path.isdir(path):
-        return os.fsdecode(path) not in map(os.path.realpath, SYSTEM.temporary_folders())
+        return not is_system_path(path) and os.fsdecode(path) not in map(os.path.realpath, SYSTEM.temporary_folders())
     return os.path.isfile(path)
