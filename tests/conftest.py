@@ -89,6 +89,16 @@ def pytest_runtest_logfinish() -> None:
     faulthandler.cancel_dump_traceback_later()
 
 
+@pytest.fixture(autouse=True, scope="module")
+def _close_shared_session() -> Iterator[None]:
+    """The session that all executors of a process share keeps its first cache folder, which many tests replace."""
+    yield
+    session = sys.modules.get("meshwit.client.session")
+    if session is not None and session._shared is not None:
+        session._shared.close()
+        session._reset_after_fork()
+
+
 def pytest_sessionstart() -> None:
     """Processes that tests start end by signals, whatever shell started the tests, and do without Blender."""
     for name in list(os.environ):

@@ -273,6 +273,7 @@ def test_views_are_accessible(sites, browser, tmp_path, scheme, width):
             page.get_by_text("As a table").click()
             expect(page.locator(".lead")).not_to_contain_text("ends", timeout=PATIENCE_MS)  # nothing goes on
         page.wait_for_timeout(1500)  # until all is drawn, with its colours
+        expect(page.locator("h1").first).to_be_attached(timeout=PATIENCE_MS)  # a busy peer sends the data later
         assert [each["id"] for each in Axe().run(page).response["violations"]] == [], place
     painting.allow(COUNT)
 
