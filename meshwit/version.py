@@ -1,8 +1,8 @@
 """The version of meshwit, which the build reads from here, and the number that peers compare in its place."""
 
-__version__ = "0.1.3"
+__version__ = "0.1.4"
 
-JOB_PROTOCOL = "0.1.3"
+JOB_PROTOCOL = "0.1.4"
 """Stands for meshwit and its built-in controllers wherever peers, worker processes or stored jobs compare software.
 
 Releases up to 0.1.2 put their version there, and share work only with 0.1.x. So the first two numbers must stay,
