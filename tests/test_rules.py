@@ -426,6 +426,27 @@ def test_system_specific_code_is_in_one_package():
     assert wrong == []
 
 
+MAY_OPEN_DESCRIPTORS = ("meshwit.system.disks.descriptors", "meshwit.system.mounting.launcher")
+"""The launcher runs only on Linux, and cannot import meshwit."""
+
+
+def opens_descriptor(node: ast.AST) -> bool:
+    match node:
+        case ast.Attribute(value=ast.Name(id=module), attr="open"):
+            return module.strip("_") in ("os", "posix", "nt")
+        case ast.ImportFrom(module="os" | "posix" | "nt", names=names):
+            return any(each.name in ("open", "*") for each in names)
+        case ast.Attribute(attr="O_TEXT" | "open_osfhandle"):
+            return True
+    return False
+
+
+def test_descriptors_are_opened_in_one_place():
+    """Use `open_descriptor`. On Windows, `os.open` alone changes the bytes of a file."""
+    found = {name for name, tree in TREES.items() if any(map(opens_descriptor, ast.walk(tree)))}
+    assert found == set(MAY_OPEN_DESCRIPTORS)
+
+
 # --- cores -------------------------------------------------------------------------------------------------------
 
 

@@ -19,6 +19,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs, parse_timeout
 from meshwit.programs.run_cache.cache_modes import CacheMode
 from meshwit.programs.run_preparation import CommandOptions
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.workspace.file_view.availability import resolve_local_paths
 
 AttachedOptions: TypeAlias = Annotated[
@@ -68,7 +69,7 @@ def unify_exit_codes() -> Iterator[None]:
         raise CommandError(str(error), code=ExitCode.EACH_ERROR) from None
     except OSError as error:
         if error.errno in (errno.EPIPE, errno.ENOSPC):
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # the exit would try to flush it again
+            os.dup2(open_descriptor(os.devnull, os.O_WRONLY), 1)  # the exit would try to flush it again
         if error.errno == errno.EPIPE:
             raise click.exceptions.Exit(_BROKEN_PIPE) from None
         message = f"{error.filename}: {error.strerror}" if error.filename else str(error)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import copy_mode
 from meshwit.system.file_replacement import replace_file
 
@@ -72,7 +73,7 @@ def write_private(
         path.parent.mkdir(parents=True, exist_ok=True)
     part = path.with_name(f".{path.name}.{os.urandom(6).hex()}")
     try:
-        with open(part, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        with open(part, "xb", opener=open_descriptor) as file:
             file.write(content)
             file.flush()
             if durable:

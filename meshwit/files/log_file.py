@@ -9,8 +9,10 @@ import threading
 from pathlib import Path
 from typing import Final
 
+from meshwit.system.disks.descriptors import open_descriptor
+
 LOG_BYTES_MAX: Final = 1024 * 1024
-_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0)
+_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class LogFile(io.TextIOBase):
@@ -47,7 +49,7 @@ class LogFile(io.TextIOBase):
             if self._path.exists() and self._path.stat().st_size > self._bytes_max:
                 with contextlib.suppress(PermissionError):  # a reader on Windows; the next write tries again
                     self._path.replace(self._path.with_name(f"{self._path.name}.1"))
-            descriptor = os.open(self._path, _FLAGS, 0o600)
+            descriptor = open_descriptor(self._path, _FLAGS)
             with open(descriptor, "a", encoding="utf-8", errors="backslashreplace") as file:
                 file.write(text)
         return len(text)

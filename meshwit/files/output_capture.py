@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from meshwit.model.joined_output import decode_output, join_streams
+from meshwit.system.disks.descriptors import open_descriptor
 
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 """Limit for one stream of one task; further output is cut."""
@@ -35,7 +36,7 @@ class Capture:
         self.fd: Final = _open(path)
         self.stderr_fd = 0
         """0 while stderr shares the file of stdout."""
-        null = os.open(os.devnull, os.O_RDONLY)
+        null = open_descriptor(os.devnull, os.O_RDONLY)
         os.dup2(null, 0)
         os.close(null)
         os.dup2(self.fd, 1)
@@ -57,7 +58,7 @@ class Capture:
 
 
 def _open(path: Path) -> int:
-    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0), 0o600)
+    return open_descriptor(path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
 
 
 def _take(fd: int) -> str:

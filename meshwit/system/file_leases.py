@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from typing import Final, TypeVar
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.descriptors import open_descriptor
 
 _fcntl, _resource = lazy_module("fcntl"), lazy_module("resource")
 T = TypeVar("T")
@@ -54,7 +55,7 @@ def take_lease(descriptor: int, thread: int) -> bool:
 def is_open_for_writing(file: os.PathLike[str]) -> bool:
     """Whether a process is known to have a file open for writing."""
     if sys.platform == "linux":
-        with contextlib.suppress(OSError), open(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as opened:
+        with contextlib.suppress(OSError), open(open_descriptor(file, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as opened:
             _fcntl.fcntl(opened, _fcntl.F_SETSIG, signal.SIGURG)
             try:
                 _fcntl.fcntl(opened, _fcntl.F_SETLEASE, _fcntl.F_RDLCK)

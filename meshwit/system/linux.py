@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.system import posix
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.interface import Power, can_load, charge_of
 from meshwit.system.linux_constants import CLOCK_BOOTTIME, TCP_USER_TIMEOUT
 
@@ -169,7 +170,7 @@ class Linux(posix.Posix):
     def open_unnamed(self, folder: Path) -> int | None:
         if os.path.isdir("/proc/self/fd"):
             with contextlib.suppress(OSError, AttributeError):
-                return os.open(folder, os.O_TMPFILE | os.O_RDWR, 0o666)
+                return open_descriptor(folder, os.O_TMPFILE | os.O_RDWR, 0o666)
         return None
 
     def name_file(self, descriptor: int, path: Path) -> bool:

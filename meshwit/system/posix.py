@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.interface import OperatingSystem
 
 assert sys.platform != "win32" or not TYPE_CHECKING
@@ -130,7 +131,7 @@ class Posix(OperatingSystem):
         return True
 
     def open_folder(self, folder: Path) -> int:
-        return os.open(folder, os.O_RDONLY)
+        return open_descriptor(folder, os.O_RDONLY)
 
     def is_open_to_others(self, status: os.stat_result) -> bool:
         return bool(stat.S_IMODE(status.st_mode) & 0o077)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import io
-import os
 import shutil
 from collections.abc import Callable
 from functools import partial
@@ -23,6 +22,7 @@ from meshwit.blob import BlobSource, is_transient
 from meshwit.files.blob_store import BlobStore
 from meshwit.files.received_files import SMALL_BYTES_MAX
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import read_ownership
 from meshwit.workspace.entries import (
     BundledContent,
@@ -112,12 +112,12 @@ class LivePacker(ContentPacker):
 
 
 def _copy_privately(source: BinaryIO, path: Path) -> None:
-    with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+    with open(path, "xb", opener=open_descriptor) as file:
         shutil.copyfileobj(source, file)
 
 
 def _create_bundle(path: Path) -> None:
-    with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+    with open(path, "xb", opener=open_descriptor) as file:
         file.truncate(BUNDLE_BYTES)
 
 

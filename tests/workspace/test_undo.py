@@ -133,6 +133,24 @@ def test_outputs_that_are_gone_do_not_count_as_removed(folder):
     assert undo_job(list_journals()).removed == 1
 
 
+@pytest.mark.parametrize("name", ["a", "new"])
+def test_a_change_whose_record_is_lost_fails_before_it_begins(folder, monkeypatch, name):
+    write(folder, "earlier", b"kept")
+    [journal], sync = list_journals(), os.fsync
+    size = journal.file.size
+
+    def cut_journal(descriptor):
+        if os.path.samestat(os.fstat(descriptor), journal.file.path.stat()) and journal.file.size > size:
+            os.truncate(journal.file.path, journal.file.size - 1)
+        sync(descriptor)
+
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="lost a record"):  # noqa: PT012
+        patch.setattr(os, "fsync", cut_journal)
+        write(folder, name, b"new")
+    assert read_tree(folder) == {"a": b"old", "earlier": b"kept"}
+    assert not undo_job([journal]).missing and read_tree(folder) == {"a": b"old"}
+
+
 def test_a_damaged_journal_is_reported(folder):
     write(folder, "b", b"new")
     write(folder, "a", b"new")

@@ -21,6 +21,7 @@ from meshwit.client.connection import waiting_peers
 from meshwit.client.device.background_peer import ChildMessage
 from meshwit.files.log_file import LogFile
 from meshwit.peer.control.runtime_file import own_folder
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.standard_streams import take_stdin
 
 LOG_NAME: Final = "peer.log"
@@ -82,7 +83,7 @@ class Child:
             with contextlib.suppress(OSError, ValueError):
                 stream.flush()
         sys.stdout = sys.stderr = self.log
-        nowhere = os.open(os.devnull, os.O_RDWR)
+        nowhere = open_descriptor(os.devnull, os.O_RDWR)
         for descriptor in (0, 1, 2):
             os.dup2(nowhere, descriptor)
         os.close(nowhere)

@@ -18,6 +18,7 @@ from meshwit.files.atomic_write import open_atomically
 from meshwit.files.kept_folders import DETACHED_OUTPUT, LOCK_FILE
 from meshwit.model.job_options import JobOptions
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 
 _VARIABLE: Final = "MESHWIT_EACH_DETACHED"
 
@@ -66,7 +67,7 @@ def detached_folder() -> Path | None:
 def announce(folder: Path, job: str) -> None:
     """Let the command that started this process return. The folder is protected from eviction until it exits."""
     with contextlib.suppress(OSError):
-        SYSTEM.try_lock(os.open(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600))
+        SYSTEM.try_lock(open_descriptor(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT))
     sys.stderr.flush()
     with (folder / "stderr").open("ab") as errors:
         os.dup2(errors.fileno(), sys.stderr.fileno())

@@ -22,6 +22,7 @@ from meshwit.client.errors import CommandError
 from meshwit.files.atomic_write import write_private
 from meshwit.files.kept_folders import LOCK_FILE, SAVED_COMMANDS
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.workspace.paths import remove_tree
 
@@ -69,7 +70,7 @@ class CommandFolder:
 
     def claim(self) -> None:
         """Keep other processes from continuing the job while this one lives."""
-        self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+        self._lock = open_descriptor(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT)
         if not SYSTEM.try_lock(self._lock):
             raise ValueError(f"another process is working on the job {self.job}")
 

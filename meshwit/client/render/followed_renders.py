@@ -28,6 +28,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import UNFINISHED
 from meshwit.plugins.blender.render_work import RenderDetails
 from meshwit.reporting.incidents import format_waiting
+from meshwit.system.disks.descriptors import open_descriptor
 
 
 def follow_render(request: JobRequest, details: RenderDetails, progress: RenderProgress) -> RenderSummary:
@@ -101,7 +102,7 @@ def _outlive_terminal() -> None:
     """Continue without output if the terminal closes."""
 
     def silence(*_: object) -> None:
-        nothing = os.open(os.devnull, os.O_RDWR)
+        nothing = open_descriptor(os.devnull, os.O_RDWR)
         for stream in (0, 1, 2):
             os.dup2(nothing, stream)
 

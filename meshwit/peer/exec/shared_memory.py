@@ -33,6 +33,7 @@ from meshwit.lazy import lazy_module
 from meshwit.peer.exec.messages import Later, Place, SegmentRef
 from meshwit.pycall.pickling.array_buffers import register_memory
 from meshwit.system import SYSTEM, private_mappings
+from meshwit.system.disks.descriptors import open_descriptor
 
 _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
@@ -527,7 +528,7 @@ def _unlink(path: Path) -> None:
     last = None
     with contextlib.suppress(OSError):
         if SYSTEM.can_remove_open_files and path.stat().st_size > _LARGE_BYTES:
-            last = os.open(path, os.O_RDONLY)
+            last = open_descriptor(path, os.O_RDONLY)
     try:
         path.unlink(missing_ok=True)
     finally:

@@ -13,6 +13,7 @@ from typing import Final
 
 from meshwit.peer.trust.errors import TrustError
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 
 LOCK_FILE: Final = "lock"
 """In the folder of a profile."""
@@ -28,7 +29,7 @@ class FileLock:
     def take(cls, path: Path) -> FileLock | None:
         """The lock; None if another process, or another holder in this one, has it. Raises TrustError."""
         try:
-            handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            handle = open_descriptor(path, os.O_RDWR | os.O_CREAT)
         except OSError as error:
             protected = error.errno == errno.EROFS
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"

@@ -1,1 +1,1 @@
-"""What it takes to write a user's files on real disks: syncs, mount points, and the attributes of outputs."""
+"""What it takes to write a user's files on real disks: descriptors, syncs, mount points, and outputs' attributes."""

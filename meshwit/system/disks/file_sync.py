@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.descriptors import open_descriptor
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 MODE_FOR_SYNC: Final = stat.S_IWUSR if sys.platform == "win32" else stat.S_IRUSR
@@ -60,7 +61,7 @@ def _open_each(paths: Iterable[Path]) -> Iterator[tuple[Path, int]]:
         try:
             if stat.S_IFMT(os.stat(path).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):  # a pipe would block
                 continue
-            descriptor = os.open(path, access)
+            descriptor = open_descriptor(path, access)
         except OSError:
             continue
         try:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import F_OFD_SETLK
 
 assert sys.platform == "linux" or not TYPE_CHECKING
@@ -86,7 +87,8 @@ def _lock_all(steps: Sequence[Callable[[contextlib.ExitStack], None]], patience_
 
 def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
     is_writable = os.path.isfile(path) and os.access(path, os.W_OK)
-    stack.callback(os.close, descriptor := os.open(path, (os.O_RDWR if is_writable else os.O_RDONLY) | os.O_NONBLOCK))
+    descriptor = open_descriptor(path, (os.O_RDWR if is_writable else os.O_RDONLY) | os.O_NONBLOCK)
+    stack.callback(os.close, descriptor)
     # On a local disk, the locks of `flock` and of `fcntl` do not exclude each other, so both are needed.
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     if is_writable:
@@ -97,7 +99,7 @@ def _lock(path: bytes, stack: contextlib.ExitStack) -> None:
 def _share(path: bytes, stack: contextlib.ExitStack, *, is_exclusive: bool, is_held: bool) -> None:
     with contextlib.ExitStack() as briefly:
         try:
-            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+            descriptor = open_descriptor(path, os.O_RDONLY | os.O_NONBLOCK)
             owner = stack if is_held else briefly
             owner.callback(os.close, descriptor)
             fcntl.fcntl(descriptor, F_OFD_SETLK, _WHOLE_FILE.pack(fcntl.F_RDLCK))

@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from meshwit.system.disks.descriptors import open_descriptor
+
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 INSPECTABLE_MINOR: Final = 32
@@ -95,7 +97,7 @@ def _read_whole(thread: int, name: str) -> bytes:
 
 
 def _read(thread: int, name: str, size: int = 512) -> bytes:
-    descriptor = os.open(f"/proc/{thread}/{name}", os.O_RDONLY)
+    descriptor = open_descriptor(f"/proc/{thread}/{name}", os.O_RDONLY)
     try:
         return os.read(descriptor, size)
     finally:

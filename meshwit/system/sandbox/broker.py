@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 import psutil
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import O_PATH
 from meshwit.system.sandbox import landlock
 
@@ -76,7 +77,7 @@ class CallBroker:
             "fchmod": (first, 0, arguments[1]),
         }.get(name, (first, arguments[1], arguments[2]))
         follows = name != "utimensat" or not arguments[3] & _AT_SYMLINK_NOFOLLOW
-        descriptor = os.open(_path(pid, start, address), O_PATH | (0 if follows else os.O_NOFOLLOW))
+        descriptor = open_descriptor(_path(pid, start, address), O_PATH | (0 if follows else os.O_NOFOLLOW))
         try:
             pinned = f"/proc/self/fd/{descriptor}"
             if self._scratch not in Path(os.readlink(pinned)).parents:

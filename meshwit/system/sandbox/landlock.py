@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import O_PATH
 from meshwit.system.sandbox.policy import DEVICES, SandboxPolicy
 
@@ -70,7 +71,7 @@ def limit_writes(writable: Iterable[str]) -> None:
 
 
 def _allow(ruleset: int, path: str, rights: int) -> None:
-    descriptor = os.open(path, O_PATH)
+    descriptor = open_descriptor(path, O_PATH)
     try:
         call_libc("syscall", _ADD_RULE, ruleset, 1, struct.pack("=Qi", rights, descriptor), 0)
     finally:

@@ -26,6 +26,7 @@ import psutil
 
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import O_PATH
 from meshwit.system.process_memory import shared_total
 from meshwit.system.sandbox import broker, landlock, tiers
@@ -88,7 +89,7 @@ class Warden:
         ours, theirs = socket.socketpair()
 
         def confine() -> None:
-            own = os.open("/proc/self", O_PATH)  # a rule for it lasts only while it is open somewhere
+            own = open_descriptor("/proc/self", O_PATH)  # a rule for it lasts only while it is open somewhere
             landlock.restrict_self(policy, abi)
             landlock.call_libc("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
             socket.send_fds(theirs, [b"."], [calls.load(), own])
@@ -214,9 +215,9 @@ class Warden:
 def _list_unnoticed(folder: str) -> Iterator[Iterator[os.DirEntry[str]]]:
     """List a folder without changing its access time, by which a run's use of it is detected."""
     try:
-        descriptor = os.open(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0) | getattr(os, "O_NOATIME", 0))
+        descriptor = open_descriptor(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0) | getattr(os, "O_NOATIME", 0))
     except PermissionError:  # only its owner may do that
-        descriptor = os.open(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))
+        descriptor = open_descriptor(folder, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))
     try:
         with os.scandir(descriptor) as entries:
             yield entries

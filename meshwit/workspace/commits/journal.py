@@ -289,7 +289,7 @@ class FolderJournal:
             log_debug("%s commits at %d: %s", self.path.name, offset, transaction)
         self._group.additions += transaction.only_adds
         if not transaction.only_adds or self._group.additions <= SYNCED_ADDITIONS_MAX:
-            sync_paths([self.file.path])
+            self.file.sync()
         # From here on the folder changes. If a step raises, `staging` finds the unfinished record and reverses it.
         steps.take()
         if transaction.needs_phases:
@@ -345,7 +345,7 @@ class FolderJournal:
         sync_paths(self.folder / os.fsdecode(name) for name in names)
         self.file.set_phase(offset, phase)
         if not (phase is Phase.DONE and transaction.is_evident):  # recovery would see that it is done
-            sync_paths([self.file.path])
+            self.file.sync()
 
     # --- groups ------------------------------------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import errno
 import os
 import struct
 import zlib
@@ -17,6 +18,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from meshwit.system.disks.file_sync import sync_paths
 from meshwit.workspace.commits.transactions import Transaction
 from meshwit.workspace.paths import status_of
 
@@ -79,6 +81,13 @@ class JournalFile:
             offset = file.tell()
             file.write(_HEAD.pack(phase, len(body), zlib.crc32(body)) + body)
         return offset
+
+    def sync(self) -> None:
+        """Make the records durable. It is an error if that loses a byte, since recovery would drop the last record."""
+        size = self.size
+        sync_paths([self.path])
+        if self.size < size:
+            raise OSError(errno.EIO, "the journal has lost a record that was just written", str(self.path))
 
     def set_phase(self, offset: int, phase: Phase) -> None:
         """Change the phase of a record."""

@@ -18,6 +18,7 @@ from typing import BinaryIO, Final
 from meshwit.files.atomic_write import write_private
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.home import HOME_VARIABLE, default_folder, find_homes
 
 _platformdirs = lazy_module("platformdirs")
@@ -85,7 +86,7 @@ def hold_lock(path: Path) -> Iterator[BinaryIO]:
     if not path.parent.is_dir():
         path.parent.parent.mkdir(0o700, parents=True, exist_ok=True)
         path.parent.mkdir(exist_ok=True)
-    with open(os.open(path, os.O_RDWR | os.O_CREAT | getattr(os, "O_BINARY", 0), 0o600), "r+b", 0) as file:
+    with open(open_descriptor(path, os.O_RDWR | os.O_CREAT), "r+b", 0) as file:
         pause_s = _LOCK_POLL_S[0]
         while not SYSTEM.try_lock(file.fileno()):
             time.sleep(pause_s)

@@ -21,6 +21,7 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
 from meshwit.workspace.copies.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
 from meshwit.workspace.copies.parent_folders import Lineage, ParentFolders
@@ -188,7 +189,7 @@ class Workspace:
                 reset_access_time(folder := self.folder / os.fsdecode(path), folder.stat())
         for path in named if SYSTEM.can_remove_open_files and not self._source else ():
             if (laid := self._placed.get(path)) and laid.entry.kind is EntryKind.FILE and len(self._held) < 200:
-                self._held[path] = os.open(self.folder / os.fsdecode(path), os.O_RDONLY)
+                self._held[path] = open_descriptor(self.folder / os.fsdecode(path), os.O_RDONLY)
         with self._placeholders.serving() as on_start:
             yield on_start
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from meshwit.system import file_leases
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.workspace.entries import PathEntry
 
 OLD_ACCESS_NS: Final = 400_000_000 * 10**9
@@ -109,7 +110,7 @@ class Placeholders:
         if self._thread is None:
             self._thread = threading.Thread(target=self._watch, name="meshwit placeholders", daemon=True)
             self._thread.start()
-        descriptor = os.open(file, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = open_descriptor(file, os.O_RDWR | os.O_CREAT | os.O_EXCL)
         try:
             os.ftruncate(descriptor, entry.size)
             os.chmod(descriptor, entry.mode | 0o400)

@@ -34,6 +34,7 @@ import meshwit
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
 from meshwit.system.mounting.launcher_client import LauncherLink, build_command
@@ -252,7 +253,7 @@ def main() -> None:
             launchers_end.close()
             # The server outlives the worker process, and must not keep the pool's pipes open.
             for descriptor in (0, 1):
-                os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+                os.dup2(open_descriptor(os.devnull, os.O_RDWR), descriptor)
             _serve(python, worker, lifeline, [for_launcher, for_worker, workers_end], flag)
         except BaseException:
             traceback.print_exc()

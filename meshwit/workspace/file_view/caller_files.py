@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.disks.inherited_modes import DEFAULT_ACL, read_default_mode
 from meshwit.system.network_mounts import read_current_status
 from meshwit.workspace.file_view.queries import FolderNames, ViewFaultError
@@ -124,7 +125,7 @@ class CallerFiles:
             time.sleep(wait_s)
         try:
             # The name may stand for a link or a pipe by now, and opening a pipe would block.
-            descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+            descriptor = open_descriptor(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         except (FileNotFoundError, NotADirectoryError):
             raise describe_change(path) from None
         try:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.linux_constants import SEEK_HOLE
 from meshwit.workspace.file_view.caller_files import FileSource, describe_change
 from meshwit.workspace.file_view.queries import ViewFaultError
@@ -192,7 +193,7 @@ class PrivateContent:
         """
         try:
             if self._descriptor < 0:
-                self._descriptor = os.open(self.file, os.O_RDWR | os.O_CREAT, 0o600)
+                self._descriptor = open_descriptor(self.file, os.O_RDWR | os.O_CREAT)
             yield self._descriptor
         except OSError as reason:
             detail = f"could not store its files in {self.file.parent}: {reason.strerror}"

@@ -32,6 +32,7 @@ from meshwit.peer.exec.process_start import StartedProcess
 from meshwit.peer.exec.progress_page import PAGE_BYTES, Progress, read_cells, read_note
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.peer.exec.worker_process import CAPTURE_BYTES_MAX, DETAIL_BYTES_MAX, WorkerProcess
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.sandbox.policy import Exceeded, is_within
 
 IDLE_S: Final = 10.0
@@ -232,10 +233,10 @@ def open_beneath(root: Path, file: Path) -> IO[bytes]:
     if ".." in parts:
         raise ValueError(f"{file} is not in {root}")
     flags = os.O_RDONLY | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
-    descriptor = os.open(root, flags)
+    descriptor = open_descriptor(root, flags)
     try:
         for part in parts:
-            parent, descriptor = descriptor, os.open(part, flags, dir_fd=descriptor)
+            parent, descriptor = descriptor, open_descriptor(part, flags, dir_fd=descriptor)
             os.close(parent)
         status = os.fstat(descriptor)
         if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:

@@ -11,6 +11,8 @@ import sqlite3
 from pathlib import Path
 from typing import Final
 
+from meshwit.system.disks.descriptors import open_descriptor
+
 SCHEMA: Final = 1
 _SCHEMA_MAX: Final = 1000
 _WAL_BYTES: Final = 64 * 1024 * 1024
@@ -52,7 +54,7 @@ class NewerFormatError(Exception):
 
 def open_database(path: Path, pages_max: int | None = None) -> Database:
     """Open the file, and create it if it is missing. Raises sqlite3.Error, OSError, NewerFormatError."""
-    os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite would let other users read it
+    os.close(open_descriptor(path, os.O_RDWR | os.O_CREAT))  # SQLite would let other users read it
     with path.open("rb") as file:
         header = file.read(20)
     # SQLite opens a file with an unknown version in its header read-only, and never writes to it again.

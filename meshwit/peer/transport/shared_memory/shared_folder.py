@@ -17,9 +17,10 @@ from typing import Final
 from meshwit.peer.exec.shared_directory import NAME, ProcessDirectory, memory_root, sweep
 from meshwit.peer.transport.shared_memory.messages import SECRET_BYTES
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 
 _SECRET: Final = "secret"
-_FLAGS: Final[int] = getattr(os, "O_BINARY", 0) | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
+_FLAGS: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
 
 
 class OwnFolder:
@@ -34,7 +35,7 @@ class OwnFolder:
         self._directory = ProcessDirectory(root or memory_root())
         self.path = self._directory.path
         self.secret = secrets.token_bytes(SECRET_BYTES)
-        handle = os.open(self.path / _SECRET, os.O_CREAT | os.O_EXCL | os.O_WRONLY | _FLAGS, 0o600)
+        handle = open_descriptor(self.path / _SECRET, os.O_CREAT | os.O_EXCL | os.O_WRONLY | _FLAGS)
         with os.fdopen(handle, "wb") as file:
             file.write(self.secret)
 
@@ -53,7 +54,7 @@ def find(name: str) -> tuple[Path, bytes] | None:
             path = root / name
             if not _is_private(path.lstat()):
                 continue
-            with os.fdopen(os.open(path / _SECRET, os.O_RDONLY | _FLAGS), "rb") as file:
+            with os.fdopen(open_descriptor(path / _SECRET, os.O_RDONLY | _FLAGS), "rb") as file:
                 status = os.fstat(file.fileno())
                 if stat.S_ISREG(status.st_mode) and status.st_size == SECRET_BYTES:
                     return path, file.read(SECRET_BYTES)

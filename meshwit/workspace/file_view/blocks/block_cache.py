@@ -14,6 +14,7 @@ from meshwit.files.cache_budget import find_share, fit_to_disk
 from meshwit.files.cache_quota import record_write_error
 from meshwit.files.eviction import RECENT_S, CacheEntry, evict, scan_files, sum_sizes
 from meshwit.system import SYSTEM
+from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES
 from meshwit.workspace.observations import FileStatus
 
@@ -63,7 +64,7 @@ class BlockCache:
     def read(self, version: str, block: int) -> bytes | None:
         """Return a block, or None if it is absent. A damaged one, as after a power cut, is removed."""
         try:
-            descriptor = os.open(file := self._locate(version, block), os.O_RDONLY)
+            descriptor = open_descriptor(file := self._locate(version, block), os.O_RDONLY)
         except OSError:
             return None
         with contextlib.suppress(OSError):
