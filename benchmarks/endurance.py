@@ -60,7 +60,8 @@ class Device:
         self.folder = folder
         self.peers = Peers(folder, "Outlive", CONTROLLER)
         (folder / "tmp").mkdir()
-        self.peers.environment |= {"MESHWIT_CACHE": str(folder / "cache"), "TMPDIR": str(folder / "tmp")}
+        self.peers.environment |= {"MESHWIT_CACHE": str(folder / "cache")}
+        self.peers.environment |= dict.fromkeys(("TMPDIR", "MESHWIT_SCRATCH"), str(folder / "tmp"))
 
     def start(self, *options: str) -> None:
         self.process = psutil.Process(self.peers.up(self.folder.name, *options)["pid"])

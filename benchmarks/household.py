@@ -100,7 +100,8 @@ class Appliance(Site):
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
         }
-        return super().environment | {"TMPDIR": str(self.temporary)} | (faked if self.clock.exists() else {})
+        temporary = dict.fromkeys(("TMPDIR", "MESHWIT_SCRATCH"), str(self.temporary))
+        return super().environment | temporary | (faked if self.clock.exists() else {})
 
     def processes(self) -> list[psutil.Process]:
         """All that runs on this device."""

@@ -31,6 +31,7 @@ from meshwit.workspace.commits.validation import (
     DiscardReason,
     check_findings,
     find_unexplained_deletion,
+    select_unnamed,
 )
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
@@ -59,7 +60,7 @@ else:
 NOT_APPLIED: Final = "its changes were not applied"
 _LINE_BYTES: Final = 4096
 _STDERR_BYTES: Final = 64 * 1024
-_AVOIDABLE: Final = (DiscardReason.UNSENT, DiscardReason.OUTSIDE, DiscardReason.SPECIAL)
+_AVOIDABLE: Final = (DiscardReason.UNSENT, DiscardReason.OUTSIDE, DiscardReason.CLEANED, DiscardReason.SPECIAL)
 """If a run fails for one of these reasons, its error names the option that avoids that."""
 
 
@@ -299,6 +300,7 @@ class Settlement:
         if not is_home:
             programs = findings.programs or find_reported(self._read_errors(reply), self._folder.search_path)
             findings = msgspec.structs.replace(findings, programs=programs, seen={})
+        checks_sweep = findings.swept and policy.allows_repeats and not run.course.suspects_cleaner
         return Attempt(
             changes=reply.changes,
             seen=ChainMap(findings.seen, dict.fromkeys(run.append_only, ABSENT_ENTRY)) if is_home else run.seen,
@@ -308,6 +310,7 @@ class Settlement:
             is_trusted=is_home or run.audience is not Audience.OTHERS,
             is_finished=not (reply.timed_out or reply.signal),
             checks_deletions=not is_home and policy.has_home,
+            swept=select_unnamed(findings.swept, run.named) if checks_sweep else (),
             append_only=run.append_only,
             appended=policy.files_with(FileUse.APPEND) if policy.allows_repeats else None,
             overwritten=run.overwritten | policy.files_with(FileUse.OVERWRITE),

@@ -80,6 +80,8 @@ class OperatingSystem(ABC):
     """`children` works."""
     memory_folder: Path | None = None
     """A folder whose files are kept in memory."""
+    preserved_folders: tuple[Path, ...] = ()
+    """Temporary folders in which the system leaves a locked folder alone, however old its files are."""
     file_mapping_options: Mapping[str, Any] = {}
     """Arguments for `mmap.mmap` that save a descriptor."""
     opencl_library = ""
@@ -288,7 +290,7 @@ class OperatingSystem(ABC):
 
     def temporary_folders(self) -> list[Path]:
         """The system's folders for temporary files, the usual one first."""
-        return [Path(tempfile.gettempdir())]
+        return [Path(tempfile.gettempdir()), *self.preserved_folders]
 
     def is_in_memory(self, folder: Path) -> bool:
         """Whether the files of a folder are known to take memory instead of disk space."""

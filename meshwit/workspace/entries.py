@@ -112,6 +112,8 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         seen: the earlier state of the changed and read paths, if the caller's own device made the copy.
         is_approximate: the copy differs from the folder in a way that can make a program fail.
         with_copy_path: changed files that contain the path of the copy.
+        was_cleaned: a cleaner of old files has visited the copy. Earlier releases learn that from `special`.
+        swept: deleted files that such a cleaner may have taken.
     """
 
     outside: bytes = b""
@@ -122,6 +124,8 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     seen: Entries = {}
     is_approximate: bool = False
     with_copy_path: list[bytes] = []
+    was_cleaned: bool = False
+    swept: list[bytes] = []
 
 
 def describe_status(status: os.stat_result | None) -> PathEntry:

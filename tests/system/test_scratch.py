@@ -1,4 +1,4 @@
-"""Where the files of tasks go if the temporary folder is unfit for them."""
+"""Where the files of tasks go if a temporary folder is unfit for them."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from tests.programs.hosts import PATH
 @pytest.mark.parametrize(
     "mounts",
     [
-        "mount -t tmpfs -o size=1m none $TMPDIR",
-        "mount --bind $TMPDIR $TMPDIR; mount -o remount,bind,noexec $TMPDIR",
+        "mount -t tmpfs -o size=1m none /var/tmp",
+        "mount --bind /var/tmp /var/tmp; mount -o remount,bind,noexec /var/tmp",
         "mount -t tmpfs -o size=1m none $TMPDIR; mount -t tmpfs -o size=1m none /var/tmp",
     ],
 )

@@ -220,7 +220,7 @@ def test_a_log_that_runs_read_is_complete(shell, log):
 @pytest.mark.parametrize("action", ["os.link(big, '../archive/big')", "os.rename(big, '../archive/big')"])
 def test_a_file_that_leaves_the_copy_has_its_content(tmp_path, action):
     (temporary := tmp_path / "tmp").mkdir()  # links and renames need the copy on the same mount
-    shell = make_shell(tmp_path, variables=COPIES | {"TMPDIR": str(temporary)})
+    shell = make_shell(tmp_path, variables=COPIES | {"MESHWIT_SCRATCH": str(temporary)})
     script(shell, f"big = 'b' + 'ig'\nif not os.path.exists('../archive/big'): {action}\ntime.sleep(600)")
     process = shell.start("mkdir ../archive; seq 6000000 | tee ../expected > big; exec each python3 s.py ::: 1")
     archived = shell.folder.parent / "archive/big"

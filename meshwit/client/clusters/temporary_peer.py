@@ -23,6 +23,7 @@ import msgspec
 from meshwit.client.clusters.peer_script import UNUSED, WORKED, PeerOrder
 from meshwit.client.device.peer_thread import NullPrompt
 from meshwit.peer.control.peer_options import UpError, UpOptions
+from meshwit.peer.exec.shared_directory import SCRATCH_VARIABLE, suits_tasks
 from meshwit.peer.mesh_peer import MeshPeer
 
 CONNECT_WITHIN_S: Final = 20.0
@@ -81,6 +82,8 @@ def main() -> None:
     order = msgspec.msgpack.decode(base64.b64decode(sys.stdin.read()), type=PeerOrder)
     with tempfile.TemporaryDirectory(prefix="meshwit-node-", ignore_cleanup_errors=True) as folder:
         os.environ.update(MESHWIT_HOME=f"{folder}/home", MESHWIT_CACHE=f"{folder}/cache")
+        if suits_tasks(Path(folder)):  # a cluster gives each job room there, and clears it when the job is killed
+            os.environ.setdefault(SCRATCH_VARIABLE, f"{folder}/scratch")
         order.member.install(Path(folder, "home"))
         try:
             has_worked = asyncio.run(_serve(order, Path(folder, "home"), float(sys.argv[1]) + order.wall_s - MARGIN_S))

@@ -93,25 +93,36 @@ def _remove_tree(path: Path) -> None:
 
 
 def scratch_root() -> Path:
-    """The folder for the files of tasks: `MESHWIT_SCRATCH`, or the first one on a disk that lets programs run.
+    """The folder for the files of tasks: `MESHWIT_SCRATCH`, or the first one that `suits_tasks`.
 
-    Many systems keep their temporary folder in memory, or mount it with `noexec`. Raises OSError.
+    The usual temporary folder comes last, because macOS and Windows delete old files there, and copies look old. The
+    cache is not first, because a program that searches its parent folders would find the settings in the home folder.
+
+    Raises:
+        OSError: `MESHWIT_SCRATCH` cannot be created.
     """
     if chosen := os.environ.get(SCRATCH_VARIABLE):
         (root := Path(chosen).absolute()).mkdir(parents=True, exist_ok=True)
         return root
-    temporary = SYSTEM.temporary_folders()
     cache = SYSTEM.cache_folder() / "scratch" / SYSTEM.host_name()  # machines may share a home folder
-    runnable = []
-    for folder in (*temporary, cache):
+    temporary = Path(tempfile.gettempdir())
+    folders = (*SYSTEM.preserved_folders, cache, temporary)
+    for folder in folders:
         if folder is cache:
             with contextlib.suppress(OSError):
                 cache.mkdir(parents=True, exist_ok=True)
-        if os.access(folder, os.W_OK) and SYSTEM.allows_programs(folder):
-            if not SYSTEM.is_in_memory(folder):
-                return folder
-            runnable.append(folder)
-    return [*runnable, *temporary][0]
+        if suits_tasks(folder):
+            return folder
+    return min(filter(_is_usable, folders), key=SYSTEM.is_in_memory, default=temporary)
+
+
+def suits_tasks(folder: Path) -> bool:
+    """Whether a folder is on a local disk, on which this user can write and run programs."""
+    return _is_usable(folder) and not (SYSTEM.is_in_memory(folder) or SYSTEM.is_on_network(folder))
+
+
+def _is_usable(folder: Path) -> bool:
+    return os.access(folder, os.W_OK) and SYSTEM.allows_programs(folder)
 
 
 def memory_root() -> Path:

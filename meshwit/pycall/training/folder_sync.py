@@ -15,7 +15,7 @@ from meshwit.blob import BlobSource
 from meshwit.pycall.folder_queries import ListRecent
 from meshwit.pycall.served_folder import Commit, Describe, Read
 from meshwit.pycall.worker.folder_mirror import FolderAccess
-from meshwit.workspace.copies.folder_copy import Workspace
+from meshwit.workspace.copies.folder_copy import CLEANED, Workspace
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, open_content
 from meshwit.workspace.paths import CACHE_FOLDER, join_inside, parents
 
@@ -57,6 +57,8 @@ class FolderSync:
 
     def _try_sending(self, open_files: Callable[[], Container[str]], *, is_last: bool) -> bool:
         stamps, packer = self._stamps(), ContentPacker(self._store)
+        if self._workspace.was_cleaned:  # the missing files would count as deleted
+            raise OSError(f"the copy in {self._workspace.private} {CLEANED}")
         changed = {path for path, _ in stamps.items() ^ self._sent.items()}
         self._contested = {path: sides for path, sides in self._contested.items() if path in changed}
         if not changed:

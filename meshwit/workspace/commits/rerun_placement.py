@@ -65,6 +65,7 @@ class RunCourse(NamedTuple):
         is_recalled: it has moved to the caller's device only because that was idle.
         has_company: although its place is `ALONE`, other runs have gone on.
         may_restore: its result may come from the run cache.
+        suspects_cleaner: an attempt was discarded for that reason. If the next deletes old files too, they count.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -79,6 +80,7 @@ class RunCourse(NamedTuple):
     was_in_view: bool = False
     has_company: bool = False
     may_restore: bool = True
+    suspects_cleaner: bool = False
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -150,6 +152,8 @@ class RepeatPolicy:
         if discard.reason is DiscardReason.CONFLICT:
             written = {path: attempt.changes.get(path, ABSENT_ENTRY).content for path in discard.paths}
             return course._replace(contested=written, was_in_view=attempt.observations is not None)
+        if discard.reason is DiscardReason.CLEANED:
+            return course._replace(suspects_cleaner=True)
         is_suspect = discard.reason in (DiscardReason.FAILURE, *_OF_DEVICE) and not attempt.is_home
         if discard.reason is DiscardReason.RECALLED:
             return course._replace(is_recalled=True)
@@ -163,6 +167,8 @@ class RepeatPolicy:
                 return RunPlace.ALONE if course.has_company else RunPlace.IN_PLACE
             return course.place if is_harmless and may_stay else RunPlace.ALONE
         if reason is DiscardReason.SERVING and attempt.is_home and may_stay:  # in a new view
+            return course.place
+        if reason is DiscardReason.CLEANED and not course.suspects_cleaner:  # in a new copy
             return course.place
         is_new = reason is DiscardReason.UNSENT and may_stay and not course.extra.issuperset(discard.paths)
         if attempt.is_home:

@@ -12,7 +12,9 @@ is therefore a conflict, and its repeat reveals how the job uses that file. A vi
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Container, Mapping, Sequence, Set
+import glob
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
+from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import Final, NamedTuple
 
@@ -30,6 +32,7 @@ class DiscardReason(enum.Enum):
     PROGRAM = "lacked a program"
     CONFLICT = "used a file that changed meanwhile"
     DELETION = "deleted a file on another device"
+    CLEANED = "may have lost files to a cleaner"
     SPECIAL = "made a change that only works in place"
     FAILURE = "failed in a way that had to be checked here"
     UNUSABLE = "returned changes that could not be applied"
@@ -92,6 +95,7 @@ class Attempt(NamedTuple):
         is_trusted: it ran on a device of the caller's owner.
         is_finished: false after a timeout, a crash or an interruption. Then it only adds to the folder.
         checks_deletions: it could have moved files out of its copy unnoticed.
+        swept: the files that it does not name, and that a cleaner may have deleted. Empty if no repeat can tell.
         keeps_conflicts: it cannot be repeated, so both versions of a conflicting file are kept.
         append_only: files that it only appends to.
         appended: files that other runs of the job were seen to append to; None if no repeat can show that.
@@ -113,6 +117,7 @@ class Attempt(NamedTuple):
     is_trusted: bool = True
     is_finished: bool = True
     checks_deletions: bool = False
+    swept: Sequence[bytes] = ()
     keeps_conflicts: bool = False
     append_only: Container[bytes] = ()
     appended: Container[bytes] | None = None
@@ -187,6 +192,8 @@ def check_findings(attempt: Attempt) -> Discard | None:
     findings = attempt.findings
     if (observed := attempt.observations) and (fault := observed.fault or _find_omitted_data(attempt, observed)):
         return Discard(_OF_FAULTS[fault.kind], fault.detail, [observed.shorten(fault.path)] if fault.path else ())
+    if findings.was_cleaned:
+        return Discard(DiscardReason.CLEANED, findings.special)
     if findings.programs:
         return Discard(DiscardReason.PROGRAM, f"lacked the program {findings.programs[0]}")
     if findings.outside:
@@ -205,6 +212,9 @@ def check_findings(attempt: Attempt) -> Discard | None:
         return Discard(
             DiscardReason.DELETION, f"deleted {display_path(lost)} and left no file of a similar name", [lost]
         )
+    if attempt.swept and attempt.is_finished:
+        detail = f"lost {display_path(attempt.swept[0])}, an old file that it does not name"
+        return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1])
     return None
 
 
@@ -233,6 +243,16 @@ def find_unexplained_deletion(attempt: Attempt) -> bytes:
         if not any(_stem(name) in stems for name in (*parents(path), path) if name in attempt.changes):
             return path
     return b""
+
+
+def select_unnamed(paths: Iterable[bytes], named: Collection[bytes]) -> list[bytes]:
+    """Return the paths that are not among these paths and patterns, and not inside them either."""
+    exact, patterns = set(named), list(filter(glob.has_magic, named))
+
+    def is_named(path: bytes) -> bool:
+        return path in exact or any(fnmatchcase(path, pattern) for pattern in patterns)
+
+    return [path for path in paths if not any(map(is_named, (b".", *parents(path), path)))]
 
 
 def _stem(path: bytes) -> bytes:

@@ -19,6 +19,7 @@ import msgspec
 
 from meshwit.system import SYSTEM
 from meshwit.system.file_copies import read_ownership
+from meshwit.workspace.copies.cleaner_traces import select_swept
 from meshwit.workspace.copies.placeholders import UNREAD_NS, AccessRecording, Placeholders, reset_access_time
 from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, CopyFindings, Entries, EntryKind, PathEntry
 from meshwit.workspace.paths import CACHE_FOLDER, display_path, have_same_start, is_bytecode, parents, remove_tree
@@ -361,7 +362,22 @@ class ChangeFinder:
             read_back=self._read_back,
             seen=seen,
             with_copy_path=self._with_root,
+            swept=self._find_swept(changes),
         )
+
+    def _find_swept(self, changes: Entries) -> list[bytes]:
+        moved = {change.source for change in changes.values()}
+        deleted = {
+            path: self._placed[path].entry.modified_ns
+            for path, change in changes.items()
+            if change.kind is EntryKind.ABSENT and path not in moved and _is_file(self._placed[path])
+        }
+        unread = (
+            status.st_mtime_ns
+            for status in self._found.values()
+            if stat.S_ISREG(status.st_mode) and status.st_atime_ns < UNREAD_NS
+        )
+        return select_swept(deleted, unread, self._now_ns)
 
     def _file(self, path: bytes) -> Path:
         return self._folder / os.fsdecode(path)

@@ -23,6 +23,7 @@ from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
+from meshwit.workspace.copies.cleaner_traces import Bait
 from meshwit.workspace.copies.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
 from meshwit.workspace.copies.parent_folders import Lineage, ParentFolders
 from meshwit.workspace.copies.placeholders import (
@@ -54,6 +55,8 @@ COPIED_BYTES_MAX: Final = 10**9
 """The limit for unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
 DIGESTED_BYTES_MAX: Final = 16_000_000
 """A larger file is compared with its original, since another version hardly shares so long a start by chance."""
+CLEANED: Final = "lost files to a cleaner of old files"
+"""It completes "it ..."."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -71,7 +74,7 @@ class Workspace:
         self.folder = self.private / inner
         self.folder.mkdir(parents=True)
         self.allows_decoys = False
-        self._store = store
+        self._store, self._bait = store, Bait(self.private)
         self._placed: dict[bytes, LaidOut] = {}
         self._layers: dict[StoredContent, Entries] = {}
         self._source: Path | None = None
@@ -95,6 +98,11 @@ class Workspace:
     def root(self) -> Path:
         """Corresponds to the root of the caller's disk, after `move_below`."""
         return self.private / "root"
+
+    @property
+    def was_cleaned(self) -> bool:
+        """Whether a cleaner of old files has been here since the last `collect`. Any file may then be missing."""
+        return self._bait.is_taken
 
     def move_below(self, lineage: Lineage, source: Path | None = None, *, is_validated: bool = True) -> None:
         """Give the copy these parents.
@@ -237,6 +245,9 @@ class Workspace:
         findings = msgspec.structs.replace(
             result.findings, outside=outside or result.findings.outside, is_approximate=is_approximate
         )
+        if self.was_cleaned:
+            findings = msgspec.structs.replace(findings, was_cleaned=True, special=CLEANED)
+            self._bait.renew()
         return result._replace(findings=findings)
 
     def close(self) -> None:
@@ -290,6 +301,8 @@ class Workspace:
             try:
                 entry, digest = self._copy_original(path, file, is_named=not wanted.is_file)
             except (FileNotFoundError, NotADirectoryError):
+                if self._source and os.path.isfile(join_inside(self._source, path)):
+                    raise  # Windows reports it like this if the path of the copy is too long
                 return
             except (PermissionError, IsADirectoryError):
                 entry, is_guard = PathEntry(EntryKind.OMITTED), True
@@ -435,7 +448,7 @@ class KeptWorkspace:
     def use(self, parent: Path, store: BlobSource) -> Iterator[Workspace]:
         """The workspace for one run. An error discards it."""
         with self._lock:
-            if self._workspace is None or not self._workspace.folder.exists():
+            if self._workspace is None or self._workspace.was_cleaned or not self._workspace.folder.exists():
                 self.discard()
                 self._workspace = Workspace(parent, store)
                 threading.Thread(target=self._expire, args=(self._workspace,), daemon=True).start()

@@ -1,0 +1,154 @@
+"""A cleaner of old files never deletes the originals of a copy. `find` plays the cleaner, as on many servers."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.accounts import COPIES, NO_RECALL
+from tests.mesh.devices import wait_for
+from tests.portability import needs_posix
+from tests.programs.hosts import Shell, own_devices
+
+pytestmark = needs_posix("`find` that deletes")
+DAY_S = 24 * 3600
+AGES = {"a.mov": 10, "notes.txt": 20, "raw/b.mov": 30, "recent.txt": 0}
+LIKE_MACOS = ("-atime", "+3", "-mtime", "+3")
+LIKE_A_CLUSTER = ("-atime", "+30")
+WORK = """
+import os, pathlib, sys, time
+
+def work(*deleted):
+    gate = pathlib.Path(os.environ["GATE"])
+    with open(gate / "attempts", "a") as attempts:
+        print(os.getcwd(), file=attempts)
+    while not (gate / "open").exists():
+        time.sleep(0.05)
+    for name in deleted:
+        os.remove(name)
+    pathlib.Path("out").write_text("done")
+
+if __name__ == "__main__":
+    work(*os.environ.get("DELETED", "").split())
+"""
+
+
+class Job:
+    """A folder with old files, and a command whose attempts wait at a gate."""
+
+    def __init__(self, shell, gate):
+        self.shell, self._gate = shell, gate
+        gate.mkdir()
+        shell.variables["GATE"] = str(gate)
+        (shell.folder / "raw").mkdir()
+        (shell.folder / "work.py").write_text(WORK)
+        for name, days in AGES.items():
+            (shell.folder / name).write_text(name)
+            os.utime(shell.folder / name, (time.time() - days * DAY_S,) * 2)
+        self.before = shell.files()
+
+    def list_attempts(self):
+        """The folders in which they ran."""
+        file = self._gate / "attempts"
+        return list(map(Path, file.read_text().splitlines())) if file.exists() else []
+
+    def run(self, line, cleaner=lambda copy: None, code=0):
+        process = self.shell.start(line)
+        try:
+            cleaner(wait_for(self.list_attempts, "the first attempt has begun")[0])
+        finally:
+            (self._gate / "open").touch()
+            done = self.shell.finish(process, code)
+        return done
+
+
+def clean(folder, ages):
+    subprocess.run(["find", folder, "-type", "f", *ages, "-delete"], check=True)
+
+
+@pytest.fixture
+def job(tmp_path):
+    return Job(Shell(tmp_path / "work", variables=COPIES), tmp_path / "gate")
+
+
+def test_copies_avoid_the_temporary_folder(job, tmp_path):
+    (temporary := tmp_path / "tmp").mkdir()
+    job.run(f"TMPDIR={temporary} meshwit each python work.py ::: a.mov", lambda _: clean(temporary, LIKE_MACOS))
+    [copy] = job.list_attempts()
+    assert copy != job.shell.folder and not copy.is_relative_to(temporary)
+    assert job.shell.files() == job.before | {"out": b"done"}
+
+
+@pytest.mark.parametrize(
+    ("is_inside", "ages", "named"),
+    [
+        pytest.param(True, LIKE_MACOS, "a.mov", id="inside the copy"),
+        pytest.param(False, LIKE_A_CLUSTER, ".", id="named files"),
+        pytest.param(False, LIKE_MACOS, "a.mov", id="from above", marks=pytest.mark.long),
+    ],
+)
+def test_a_cleaned_copy_is_replaced(job, tmp_path, is_inside, ages, named):
+    def cleaner(copy):
+        clean(copy if is_inside else tmp_path / "scratch", ages)
+        assert not (copy / "notes.txt").exists()
+
+    done = job.run(f"MESHWIT_SCRATCH={tmp_path}/scratch meshwit each python work.py ::: {named}", cleaner)
+    assert job.shell.files() == job.before | {"out": b"done"}
+    assert "cleaner" in done.stderr
+    assert len(job.list_attempts()) == 2 and job.shell.folder not in job.list_attempts()
+
+
+@pytest.mark.long
+def test_a_cleaned_run_that_may_not_repeat_fails(job, tmp_path):
+    line = f"MESHWIT_SCRATCH={tmp_path}/scratch meshwit each --no-repeat python work.py ::: a.mov"
+    done = job.run(line, lambda _: clean(tmp_path / "scratch", LIKE_MACOS), code=1)
+    assert job.shell.files() == job.before and "MESHWIT_SCRATCH" in done.stderr
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize(
+    ("deleted", "options", "named", "attempts"),
+    [
+        pytest.param("raw/b.mov", "", "a.mov", 2, id="the oldest"),
+        pytest.param("recent.txt", "", "a.mov", 1, id="a new file"),
+        pytest.param("notes.txt", "", "a.mov", 1, id="an older one is left"),
+        pytest.param("raw/b.mov", "", "raw", 1, id="in a named folder"),
+        pytest.param("raw/b.mov", "--no-repeat", "a.mov", 1, id="without repeats"),
+    ],
+)
+def test_a_run_deletes_files_itself(job, deleted, options, named, attempts):
+    job.run(f"DELETED={deleted} meshwit each --title tidy {options} python work.py ::: {named}")
+    assert job.shell.files().keys() == job.before.keys() - {deleted} | {"out"}
+    assert len(job.list_attempts()) == attempts
+    job.shell("meshwit undo tidy")
+    assert job.shell.files() == job.before
+
+
+CALL = """
+import meshwit, subprocess
+with meshwit.Executor() as executor:
+    executor.options(requires="{}").submit(subprocess.run, ["python", "work.py", "notes.txt"], check=True).result()
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("line", ["meshwit each --requires 'not home' python work.py ::: notes.txt", "python call.py"])
+def test_a_cleaner_on_another_device(tmp_path, line):
+    variables = COPIES | NO_RECALL | {"MESHWIT_SCRATCH": str(tmp_path / "scratch")}
+    with own_devices(2, tmp_path, variables=variables) as (caller, _):
+        shell = Shell(tmp_path / "work", caller)
+        (shell.folder / "call.py").write_text(CALL.format("not home"))
+        job = Job(shell, tmp_path / "gate")
+
+        def cleaner(copy):
+            assert (copy / "notes.txt").exists()
+            clean(tmp_path / "scratch", LIKE_MACOS)
+            assert not (copy / "notes.txt").exists()
+
+        done = job.run(line, cleaner, code=None)
+        assert "cleaner" in done.stderr
+        assert job.before.items() <= shell.files().items()
