@@ -21,6 +21,9 @@ from typing import Annotated, Any, Literal, NamedTuple, TypeVar, Union, get_args
 
 import click
 
+from meshwit.cli.script_blocks import refuse_script_block
+from meshwit.client.errors import ExitCode
+
 Function = TypeVar("Function", bound=Callable[..., None])
 _PLAIN = {str: click.STRING, int: click.INT, float: click.FLOAT, bool: click.BOOL}
 
@@ -117,6 +120,8 @@ class DescribedCommand(click.Command):
         headings: each with its options, separated by spaces. Options without a heading come first.
     """
 
+    usage_exit_code = ExitCode.USAGE
+
     def __init__(
         self, name: str, headings: Sequence[tuple[str, str]] = (), aliases: Sequence[Alias] = (), **settings: Any
     ) -> None:
@@ -124,6 +129,11 @@ class DescribedCommand(click.Command):
         self._headings = [*headings, *(("Older spellings", alias.name) for alias in aliases)]
         self._aliases = {_build_alias(alias): alias for alias in aliases}
         self.params += self._aliases
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, unless PowerShell has rewritten them."""
+        refuse_script_block(args, self.usage_exit_code)
+        return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Pass the value of each alias to its option, and run the command."""

@@ -38,6 +38,7 @@ class ProgramCommand(DescribedCommand):
     """Options end at the first word of the program."""
 
     allow_interspersed_args = False
+    usage_exit_code = ExitCode.EACH_ERROR
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments. The exit code for wrong ones differs from those of programs."""

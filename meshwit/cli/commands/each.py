@@ -44,6 +44,7 @@ class EachCommand(DescribedCommand):
     """Options end at the first word of the program. `--grid` and `--collect` take all following assignments."""
 
     allow_interspersed_args = False
+    usage_exit_code = ExitCode.EACH_ERROR
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments; an option that this command lacks is refused by name."""
@@ -180,13 +181,15 @@ def each(
     """Run a program once per input, on all devices, with the syntax of GNU parallel.
 
     \b
-      meshwit each ffmpeg -i {} -crf 28 {.}.mp4 ::: *.mov
-      meshwit each --grid angle=0:20:5 --collect drag='Cd = (.+)' ./solve {angle}
+      meshwit each ffmpeg -i "{}" -crf 28 "{.}.mp4" ::: *.mov
+      meshwit each --grid angle=0:20:5 --collect "drag=Cd = (.+)" ./solve "{angle}"
 
     {} is the input, {.} drops its extension, {/} is its name, {//} its folder, {2} the second input, {#} the run's
-    number, {= s/a/b/ =} the input after a Perl expression. Each run sees your files, privately. Its changes are applied
-    when it ends, and `meshwit undo` reverses them. A run that lacked a file or program is repeated. The exit code is
-    the number of failed runs, up to 101, or 255 for another error.
+    number, {= s/a/b/ =} the input after a Perl expression. In PowerShell, quote each word that has braces.
+
+    Each run sees your files, privately. Its changes are applied when it ends, and `meshwit undo` reverses them. A run
+    that lacked a file or program is repeated. The exit code is the number of failed runs, up to 101, or 255 for another
+    error.
     """
     background, resumed = detaching.detached_folder(), CommandFolder.find_resumed()
     if resumed:

@@ -115,4 +115,4 @@ def _show_token(made: InviteView, *, mine: bool) -> None:
     )
     if made.note:
         print(made.note, file=sys.stderr)
-    print(f"on a device: MESHWIT_INVITE=<token> meshwit up --background{' --mine' if mine else ''}", file=sys.stderr)
+    print(f"on a device: MESHWIT_INVITE=TOKEN meshwit up --background{' --mine' if mine else ''}", file=sys.stderr)
