@@ -1,6 +1,6 @@
 #!/bin/sh
 # Bends a steel cantilever of 1000 x 20 x HEIGHT mm with CalculiX, and prints the deflection of its tip.
-#   meshwit each --grid height=20:60:10 load=100,200 --collect 'mm=deflection (.+)' ./solve.sh {height} {load}
+#   meshwit each --grid height=20:60:10 "load=100,200" --collect 'mm=deflection (.+)' ./solve.sh "{height}" "{load}"
 set -e
 job=beam-$1-$2
 {
