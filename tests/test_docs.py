@@ -12,6 +12,9 @@ more. Lines of a script without a `Job` stand in the body of one.
 `console run`    its lines `$ meshwit …` are run, as on a device in no mesh; each line shown below one is printed, in
                  this order. A line `…` stands for any number
 `console mesh`   is run in a shell on two devices by `tests/examples/test_manual.py`, which says what it compares
+`sh`, `console`  are pasted into bash, zsh and PowerShell by `tests/examples/test_pasted_lines.py`
+`posix`          is not pasted into PowerShell; the text before the block says so
+`on=NAME`        is run on that device by `tests/examples/test_first_pages.py`, for the README and the tutorial
 `file=NAME`      the block is first written to that file of the page's folder; a Python file is imported
 `whole`          a script that is not put into a job
 `skip`           nothing more is done with the block
@@ -357,6 +360,13 @@ def test_a_generated_page_is_up_to_date(generator: str) -> None:
     assert module.reference() == written, f"run: python docs/{generator}.py"
 
 
+def test_readme_figures_match_benchmarks() -> None:
+    shown = re.findall(r"^\| .* \| ([\d.]+) s with .* \| ([\d.]+) s \| ([\d.]+) s \|$", read_page("../README.md"), re.M)
+    rows = [line.split(" | ") for line in read_page("benchmarks.md").splitlines() if line.count("|") == 8]
+    measured = {row[0].removeprefix("| "): (row[1], row[4], row[5]) for row in rows if len(row) > 5}
+    assert shown == [measured[name] for name in ("film", "ffmpeg", "build", "sed")]
+
+
 def mesh_pages() -> str:
     names = "concepts/network.md", "reference/commands.md", "reference/capabilities.md"
     return " ".join(word for name in names for word in read_page(name).split())
@@ -498,15 +508,14 @@ def test_the_index_lists_every_page() -> None:
 
 
 def test_commands_that_are_not_run_have_valid_options() -> None:
-    """These need other people, a browser or Blender, so they are only parsed."""
+    """Most of these need other people, a browser or Blender, so they are only parsed."""
     for block in blocks():
         if block.language == "console" and {"run", "mesh"}.isdisjoint(block.words):
             for line, _ in commands(block.text):
                 if "meshwit" not in (words := shlex.split(line)):
                     continue
                 name, *arguments = words[words.index("meshwit") + 1 :]
-                command = load_command(name)
-                command.make_parser(click.Context(command, **command.context_settings)).parse_args(arguments)
+                load_command(name).make_context(name, arguments)
 
 
 def test_inline_commands_have_valid_options() -> None:
