@@ -80,8 +80,6 @@ class OperatingSystem(ABC):
     """`children` works."""
     memory_folder: Path | None = None
     """A folder whose files are kept in memory."""
-    preserved_folders: tuple[Path, ...] = ()
-    """Temporary folders in which the system leaves a locked folder alone, however old its files are."""
     file_mapping_options: Mapping[str, Any] = {}
     """Arguments for `mmap.mmap` that save a descriptor."""
     opencl_library = ""
@@ -290,7 +288,11 @@ class OperatingSystem(ABC):
 
     def temporary_folders(self) -> list[Path]:
         """The system's folders for temporary files, the usual one first."""
-        return [Path(tempfile.gettempdir()), *self.preserved_folders]
+        return [Path(tempfile.gettempdir())]
+
+    @abstractmethod
+    def preserved_folder(self) -> Path:
+        """A folder for temporary files that the system does not delete while they are in use, however old they are."""
 
     def is_in_memory(self, folder: Path) -> bool:
         """Whether the files of a folder are known to take memory instead of disk space."""

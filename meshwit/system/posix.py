@@ -43,7 +43,6 @@ class Posix(OperatingSystem):
     can_exec = can_poll_pipes = can_remove_open_files = can_bind_multicast_group = True
     file_mapping_options = {"trackfd": False} if sys.version_info >= (3, 13) else {}
     posix_shells = ("bash", "sh")
-    preserved_folders = (Path("/var/tmp"),)  # macOS does not clean it, and systemd respects locks
     _stdout_symbol = "stdout"
     _ctype_mask = 1  # LC_CTYPE_MASK
 
@@ -106,6 +105,12 @@ class Posix(OperatingSystem):
 
     def map_memory(self, size: int) -> mmap.mmap:
         return mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
+
+    def temporary_folders(self) -> list[Path]:
+        return [*super().temporary_folders(), self.preserved_folder()]
+
+    def preserved_folder(self) -> Path:
+        return Path("/var/tmp")  # macOS does not clean it, and systemd skips a folder that is locked
 
     def rename_exclusive(self, source: Path, target: Path) -> bool:
         try:

@@ -126,6 +126,13 @@ class Windows(OperatingSystem):
         with suppress(OSError, AttributeError):
             ctypes.CDLL("ucrtbase")._heapmin()
 
+    def preserved_folder(self) -> Path:
+        """Its path is short, because a copy adds that of its original, and Windows allows 260 characters by default."""
+        folder = Path(os.environ.get("LOCALAPPDATA") or self.cache_folder(), "meshwit", "run")
+        with suppress(OSError):
+            folder.mkdir(parents=True, exist_ok=True)
+        return folder
+
     def rename_exclusive(self, source: Path, target: Path) -> bool:
         source.rename(target)
         return True

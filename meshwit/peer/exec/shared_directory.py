@@ -106,7 +106,7 @@ def scratch_root() -> Path:
         return root
     cache = SYSTEM.cache_folder() / "scratch" / SYSTEM.host_name()  # machines may share a home folder
     temporary = Path(tempfile.gettempdir())
-    folders = (*SYSTEM.preserved_folders, cache, temporary)
+    folders = SYSTEM.preserved_folder(), cache, temporary
     for folder in folders:
         if folder is cache:
             with contextlib.suppress(OSError):

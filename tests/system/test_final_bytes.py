@@ -1,0 +1,74 @@
+"""No byte is special at the end of a file. On Windows, a file that is opened in text mode loses a final 0x1A."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+
+import pytest
+
+from meshwit.system.disks.file_sync import sync_paths
+from meshwit.workspace.commits.job_reversal import undo_job
+from meshwit.workspace.commits.journal import list_journals
+from meshwit.workspace.commits.undoable_files import UndoableFiles
+from tests.accounts import ROOT
+
+BYTES = range(256)
+WRITE = """
+import sys
+for value in map(int, sys.argv[1:]):
+    with open(f"{value}.bin", "wb") as file:
+        file.write(b"new\\r\\n" + bytes([value]))
+"""
+
+
+def describe_files(start):
+    return {f"{value}.bin": start + bytes([value]) for value in BYTES}
+
+
+def read_files(folder):
+    return {file.name: file.read_bytes() for file in folder.glob("*.bin")}
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("MESHWIT_HOME", str(tmp_path / "home"))
+    (made := tmp_path / "work").mkdir()
+    for name, content in describe_files(b"old\n").items():
+        (made / name).write_bytes(content)
+    return made
+
+
+def run_meshwit(folder, *arguments):
+    with tempfile.TemporaryFile() as output:  # background processes of Wine keep pipes open
+        streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
+        variables = os.environ | {"PYTHONPATH": str(ROOT)}
+        code = subprocess.call([sys.executable, "-m", "meshwit", *arguments], cwd=folder, env=variables, **streams)
+        output.seek(0)
+        assert code == 0, output.read()
+
+
+def test_a_sync_changes_nothing(folder):
+    sync_paths(folder.iterdir())
+    assert read_files(folder) == describe_files(b"old\n")
+
+
+def test_the_files_of_a_script(folder):
+    new = describe_files(b"new\n")
+    UndoableFiles(folder, "job").write({folder / name: lambda file, n=name: file.write_bytes(new[n]) for name in new})
+    assert read_files(folder) == new
+    assert not undo_job(list_journals()).missing
+    assert read_files(folder) == describe_files(b"old\n")
+
+
+@pytest.mark.parametrize("per_run", [64, pytest.param(1, marks=pytest.mark.long)])
+def test_the_outputs_of_commands(folder, per_run):
+    """A journal record ends with the size of the list of ended runs. Among 256 sizes, one ends in 0x1A."""
+    (folder / "write.py").write_text(WRITE)
+    command = ["python" if os.name == "nt" else "python3", "-S", "write.py", ":::", *map(str, BYTES)]
+    run_meshwit(folder, "each", "--title", "bytes", "-j1", f"-n{per_run}", *command)
+    written = read_files(folder)
+    run_meshwit(folder, "undo", "bytes")
+    assert (written, read_files(folder)) == (describe_files(b"new\r\n"), describe_files(b"old\n"))
