@@ -42,7 +42,7 @@ _LAUNCH: Final = (
     "import os, sys; sys.path.append(sys.argv[1]); import launcher; "
     "launcher.use_server(sys.argv[2], sys.argv[3:]); launcher.become(sys.argv[3:], os.environ)"
 )
-_PLAIN_LINE: Final = re.compile(r"""(?s)(?:[^#;"*?\[\]&|<>(){}$`^~!'\\\n]|\\.|'[^']*')*+""")
+_PLAIN_LINE: Final = re.compile(r"""(?s)(?>(?:[^#;"*?\[\]&|<>(){}$`^~!'\\\n]|\\.|'[^']*')*)""")
 _OF_SHELL: Final = re.compile(
     r"(?s).*=.*|[.:]|alias|bg|break|case|cd|command|continue|eval|exec|exit|export|fc|fg|for|getopts|hash|if|jobs|login|"
     r"logout|read|readonly|return|set|shift|test|times|trap|type|ulimit|umask|unalias|unset|wait|while"

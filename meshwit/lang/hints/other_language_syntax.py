@@ -224,7 +224,7 @@ def _rewrite_quotes(match: re.Match[str]) -> str:
     return '"' + inside.replace('""', '\\"') + '"' if '""' in inside else ""
 
 
-_VALUE: Final = r"(?<![\w.])((?:[\w.]++|\[[^\[\]]*+\]|\([^()]*+\))++|\"[^\"]*+\")"
+_VALUE: Final = r"(?<![\w.])((?>(?:[\w.]++|\[[^\[\]]*+\]|\([^()]*+\))+)|\"[^\"]*+\")"
 """A name, number, text, member, item or call."""
 
 REWRITES: Final = (

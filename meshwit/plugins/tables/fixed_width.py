@@ -12,13 +12,13 @@ from meshwit.plugins.tables.header_detection import has_values
 
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
 _NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?|-?\d\.\d+D[+-]\d+|nan|-?inf")
-_RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
+_RULE = re.compile(r"^ *+[-=]{3,}+(?>(?: ++[-=]{2,}+)*) *+\r?$", re.MULTILINE)
 """A rule below the header or above the totals."""
 _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
 _BETWEEN_CELLS = re.compile(r"[^\s,] {2,}+[^\s,]")
 _TITLE = re.compile(r"(?:(?!.*\S  +\S).*\n){1,12} *\r?\n(?=.*\S  +\S)")
 """Lines without columns, and an empty one."""
-_MARKED = re.compile(r"# (\S++(?: \S++)*+)\r?\n(\S++(?: \S++)*+)\r?\n")
+_MARKED = re.compile(r"# (\S++(?>(?: \S++)*))\r?\n(\S++(?>(?: \S++)*))\r?\n")
 _CSV_NAMES = re.compile(r"\D, ?\D")
 _EXAMINED_CHARS = 20_000
 

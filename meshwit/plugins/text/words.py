@@ -59,7 +59,7 @@ def _word_with_marks(blocks: frozenset[int]) -> re.Pattern[str]:
     codes = (block * _BLOCK + at for block in blocks for at in range(_BLOCK))
     marks = "".join(filter(_is_mark, map(chr, codes)))
     letter = rf"(?:[^\W_]|[{marks}])"
-    return re.compile(rf"[^\W_]{letter}*+(?:'{letter}++)*+") if marks else _PLAIN_WORD
+    return re.compile(rf"[^\W_]{letter}*(?:'{letter}+)*") if marks else _PLAIN_WORD
 
 
 def rank_words(counts: Counter[str], top: int | None) -> list[tuple[Any, ...]]:

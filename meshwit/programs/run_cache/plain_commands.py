@@ -13,7 +13,7 @@ _QUOTED: Final = re.compile(rb"""'([^']*)'|"([^"$`\\]*)"|\\([^\n])""")
 _TOKEN: Final = re.compile(
     rb"[ \t]+|\\\n|\d*[<>]&[\d-](?![^\s;&|)])|(?P<redirection>\d*(>>|>\||>|<)(?![<>&(]))|"
     rb"(?P<separator>[;&|)\n]|\((?![(\\]))|"
-    rb"(?P<word>([][{}!]|(~/)?([\w./:,=+@%%*\x80-\xff-]|%s)++)(?![^ \t\n;&|<>)]))" % _QUOTED.pattern
+    rb"(?P<word>([][{}!]|(~/)?(?>([\w./:,=+@%%*\x80-\xff-]|%s)+))(?![^ \t\n;&|<>)]))" % _QUOTED.pattern
 )
 _BEFORE_PROGRAM: Final = re.compile(rb"[A-Za-z_]\w*\+?=.*|[{}!]|if|then|elif|else|fi", re.S)
 _OF_SHELL: Final = re.compile(
