@@ -20,7 +20,7 @@ from hypothesis import HealthCheck, settings
 
 from tests import accounts
 
-pytest_plugins = ["pytester", "tests.portability", "tests.selection"]
+pytest_plugins = ["pytester", "tests.portability", "tests.selection", "tests.skip_summary"]
 
 HANG_S = 900
 """A test that takes longer ends its process with the stacks of all threads. Tests outside CI have no limit."""

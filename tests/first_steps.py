@@ -15,6 +15,12 @@ from pathlib import Path
 
 README = Path(__file__).parents[1] / "README.md"
 MESHWIT = str(Path(sysconfig.get_path("scripts")) / "meshwit")
+CALLS = """
+import meshwit
+
+outcome = meshwit.run("Job:Main(Int:n) { Return(Int.Range(0, n).Count); }", 1000)
+print(outcome.returned, list(meshwit.map(lambda x: x * x, range(4))))
+"""
 CONVERT = """
 Job:Main()
 {
@@ -46,6 +52,8 @@ def check(folder: Path) -> None:
     blocks = re.findall(r"^```python\n(.*?)^```", README.read_text("utf-8"), re.MULTILINE | re.DOTALL)
     (folder / "readme.py").write_text("\n".join(blocks), encoding="utf-8")
     assert run(sys.executable, "readme.py") == f"{list(range(0, 20, 2))}\n"
+    (folder / "calls.py").write_text(CALLS, encoding="utf-8")
+    assert run(sys.executable, "calls.py") == "[1000] [0, 1, 4, 9]\n"
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from typing import Self
 
 import pytest
 
-from tests.netlab import Host, command, new_lab_name, remove, require_netlab, sweep
+from tests.netlab import Host, command, load_filters, new_lab_name, remove, require_netlab, sweep
 
 KINDS = ("public", "cloud", "home", "loud", "symmetric", "office")
 PUBLIC = "11.0.0"
@@ -43,7 +43,7 @@ def ip(host: Host, *lines: str) -> None:
 
 
 def nft(host: Host, rules: str) -> None:
-    command("ip", "netns", "exec", host.name, "nft", "-f", "-", text=rules + "\n")
+    load_filters(host.name, rules)
 
 
 def sysctl(host: Host, name: str, value: int) -> None:

@@ -46,17 +46,37 @@ def missing() -> str:
     """Why there can be no lab here; empty if there can."""
     if sys.platform != "linux":
         return "network namespaces are Linux's"
-    if os.geteuid() != 0:
-        return "network namespaces need root"
-    if absent := [each for each in ("ip", "nft") if shutil.which(each) is None]:
-        return f"{' and '.join(absent)} not installed (apt install iproute2 nftables)"
+    needs = {"root": os.geteuid() == 0, "iproute2": shutil.which("ip")}
+    if absent := [need for need, is_met in needs.items() if not is_met]:
+        return f"network namespaces need {' and '.join(absent)}"
     try:
-        with Netlab(1) as lab:
-            lab.loss(0, 1)
-            lab.split({0})
+        with Netlab(1):
+            return ""
     except LabError as error:
         return f"network namespaces are not permitted here: {error}"
+
+
+@functools.cache
+def _missing_for_filters() -> str:
+    if shutil.which("nft") is None:
+        return "packet filters need nftables"
+    try:
+        command("unshare", "--net", "nft", "-f", "-", text=table("inet", []) + table("bridge", []))
+    except LabError as error:
+        return f"this kernel has no packet filters: {error}"
     return ""
+
+
+def require_filters() -> None:
+    """Skip the calling test where packets cannot be filtered."""
+    if reason := missing() or _missing_for_filters():
+        pytest.skip(reason)
+
+
+def load_filters(namespace: str, rules: str) -> None:
+    """Give rules to `nft` in a namespace, or skip the test. So only a test that filters packets needs that program."""
+    require_filters()
+    command("ip", "netns", "exec", namespace, "nft", "-f", "-", text=rules + "\n")
 
 
 def require_netlab() -> None:
@@ -160,10 +180,11 @@ class Host:
 
 
 class ThisMachine:
-    """Takes the place of a host for a single device without a peer, which needs no network and therefore no root."""
+    """Takes the place of a host for devices that need no network of their own, and therefore no root."""
 
     index = 0
     popen = staticmethod(subprocess.Popen)
+    entered = staticmethod(contextlib.nullcontext)
 
 
 class Netlab:
@@ -300,11 +321,11 @@ class Netlab:
                 raise LabError(f"{host.name} has no address")
 
     def _switch_table(self, chains: Sequence[str]) -> None:
-        command("ip", "netns", "exec", self.switch, "nft", "-f", "-", text=table("bridge", chains))
+        load_filters(self.switch, table("bridge", chains))
 
     def _filter(self, index: int) -> None:
         host = self.host(index)
-        command("ip", "netns", "exec", host.name, "nft", "-f", "-", text=host.filter())
+        load_filters(host.name, host.filter())
 
 
 def new_lab_name() -> str:

@@ -34,6 +34,16 @@ def needs_linux(facility: str) -> pytest.MarkDecorator:
     return pytest.mark.skipif(sys.platform != "linux", reason=f"only Linux has {facility}")
 
 
+def require_mitsuba() -> None:
+    """Skip a test, or the module that is being imported, unless the renderer and its system library are installed."""
+    if sys.platform == "linux":
+        try:
+            ctypes.CDLL("libatomic.so.1")
+        except OSError:
+            pytest.skip("the renderer needs libatomic1", allow_module_level=True)
+    pytest.importorskip("mitsuba")
+
+
 needs_trio = pytest.mark.skipif(IS_WINE, reason="Wine lacks the socket provider calls that trio needs")
 
 

@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.examples.example_runner import EXAMPLES, run_example
+from tests.portability import require_mitsuba
 
 
 def test_film_example_produces_video(tmp_path: Path) -> None:
     """As many frames as asked for, of the size asked for, playable, and not all the same picture."""
-    pytest.importorskip("mitsuba")
+    require_mitsuba()
     av = pytest.importorskip("av")
     outcome = run_example("film", tmp_path, "--frames", "6", "--width", "96", "--height", "54", "--samples", "2")
     assert outcome["state"] == "completed"

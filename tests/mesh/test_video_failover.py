@@ -13,6 +13,7 @@ import pytest
 from tests.mesh.devices import wait_for
 from tests.mesh.video_jobs import FIRST, FRAMES, Studio, VideoJob, hash_frames, install, render_reference, studio_of
 from tests.netlab import require_netlab
+from tests.portability import require_mitsuba
 
 NAMES = ["ada", "bob", "cleo", "dan"]
 IN_FLIGHT = 2
@@ -28,7 +29,7 @@ class Scene(NamedTuple):
 
 @pytest.fixture(scope="module")
 def shared_scene(tmp_path_factory) -> Iterator[Scene]:
-    pytest.importorskip("mitsuba")
+    require_mitsuba()
     pytest.importorskip("av")
     require_netlab()
     folder = tmp_path_factory.mktemp("studio")

@@ -5,7 +5,9 @@ import sys
 
 import pytest
 
-pytest.importorskip("mitsuba")
+from tests.portability import require_mitsuba
+
+pytest.importorskip("PIL")
 
 from activity_runner import ActivityRunner
 
@@ -13,6 +15,8 @@ from meshwit.plugins.image.controller import Images
 from meshwit.plugins.renderer.controller import Renderer
 from meshwit.plugins.renderer.types import FrameValue
 from meshwit.plugins.video.controller import Videos
+
+require_mitsuba()
 
 TINY = {"width": 32, "height": 18, "samples": 1}
 

@@ -9,13 +9,15 @@ import zlib
 import numpy as np
 import pytest
 
-from tests.portability import IS_WINE
+from tests.portability import IS_WINE, require_mitsuba
 
-pytest.importorskip("mitsuba")
+pytest.importorskip("PIL")
 
 from PIL import Image
 
 from meshwit.plugins.renderer import demo, scene
+
+require_mitsuba()
 
 WIDTH, HEIGHT, SAMPLES = 48, 40, 2
 

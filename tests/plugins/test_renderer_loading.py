@@ -16,4 +16,5 @@ def test_missing_system_library_is_named(tmp_path):
     (tmp_path / "mitsuba.py").write_text(MITSUBA)
     command = [sys.executable, "-c", "from meshwit.plugins.renderer import scene; scene.probe()"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "libatomic.so.1" in done.stderr.splitlines()[-1]
+    message = done.stderr.splitlines()[-1]
+    assert "libatomic.so.1" in message and "package libatomic1" in message

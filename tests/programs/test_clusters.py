@@ -21,7 +21,7 @@ from meshwit.peer.trust.membership import admits
 from meshwit.peer.trust.profile_store import read_membership
 from tests.accounts import Account
 from tests.mesh.devices import devices, open_mesh, wait_for
-from tests.netlab import require_netlab
+from tests.netlab import load_filters, require_netlab
 from tests.programs import real_clusters
 from tests.programs.hosts import Shell
 
@@ -92,7 +92,7 @@ def test_a_peer_takes_no_task_that_outlasts_it(cluster):
 def test_the_trial_reports_a_node_behind_a_firewall(cluster):
     _, home, node, _, add = cluster
     rules = "add table inet f; add chain inet f o { type filter hook output priority 0; policy drop; }"
-    node.host.run(["nft", f"{rules}; add rule inet f o tcp sport 22 accept; add rule inet f o oifname lo accept"])
+    load_filters(node.host.name, f"{rules}; add rule inet f o tcp sport 22 accept; add rule inet f o oifname lo accept")
     assert "cannot connect to the mesh at" in home.run(*add, patience_s=200).stderr
 
 

@@ -141,7 +141,8 @@ def _mitsuba() -> Any:
     except Exception as error:
         # If the system lacks a library, Dr.Jit fails again while it handles the error that names the library.
         cause = error.__context__ if isinstance(error.__context__, ImportError) else error
-        raise RuntimeError(f"mitsuba is installed, but failed to load: {cause}") from error
+        advice = "; install the system package libatomic1, or libatomic" if "libatomic" in str(cause) else ""
+        raise RuntimeError(f"mitsuba is installed, but failed to load: {cause}{advice}") from error
     mi.set_variant(VARIANT)
     mi.set_log_level(mi.LogLevel.Error)
     drjit.set_thread_count(1)

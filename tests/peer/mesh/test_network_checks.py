@@ -19,7 +19,7 @@ from meshwit.peer.mesh.doctor.diagnosis import CLOCK_MIN_S, DialOutcome, Observa
 from meshwit.peer.mesh.doctor.network_checks import diagnose, observe
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
-from tests.netlab import Netlab, require_netlab
+from tests.netlab import Netlab, load_filters, require_netlab
 from tests.selection import skip_as_not_applicable
 
 REAL = Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24", "fd00::7/64"))
@@ -222,7 +222,7 @@ def test_firewall_differs_from_client_isolation(tmp_path):
         assert other.stdout.readline() == b"ready\n"
         assert examine(lab) == []
         chain = "table inet closed { chain input { type filter hook input priority 1; tcp dport 7723 drop; }; }"
-        lab.host(1).run(["nft", chain])
+        load_filters(lab.host(1).name, chain)
         assert any("is seen, but does not answer" in each for each in examine(lab))
 
 

@@ -177,7 +177,7 @@ def test_readme_film(machine, native):
 
 
 def test_readme_each(machine, native):
-    example = "meshwit each ffmpeg -i {} -crf 28 {.}.mp4 ::: *.mov"
+    example = 'meshwit each ffmpeg -v error -i "{}" -crf 28 "{.}.mp4" ::: *.mov'
     assert example in (ROOT / "README.md").read_text()
     assert not machine.user.succeeds("command -v ffmpeg")
     native.run("""
