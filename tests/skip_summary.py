@@ -49,6 +49,12 @@ PACKAGES = {
     "zsh": "zsh",
 }
 """The Debian package for each word in the reason of a skip."""
+OTHER_SOURCES = {
+    "pwsh": "conda-forge has it as powershell",
+    "torch": "pip install torch",
+    "snakemake": "pip install snakemake",
+}
+"""What to do for the words that have no such package."""
 REASONS_SHOWN_MAX = 5
 
 
@@ -67,7 +73,8 @@ def summarize(reasons: Iterable[str]) -> Iterator[str]:
             installable += bool(words & PACKAGES.keys())
             without_root += "root" in words
         else:
-            others[reason] += 1
+            advice = [OTHER_SOURCES[word] for word in sorted(words & OTHER_SOURCES.keys())]
+            others["; ".join([reason, *advice])] += 1
     yield f"skipped: {len(reasons)}; add -rs to list them"
     if packages:
         yield f"{installable:5} for missing programs; on Debian: sudo apt install {' '.join(sorted(packages))}"

@@ -22,14 +22,14 @@ def test_passes(): pass
 
 def test_the_output_ends_with_the_summary(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    pytester.makepyfile(test_some=TESTS, test_module="import pytest\npytest.skip('no GPU', allow_module_level=True)")
+    pytester.makepyfile(test_some=TESTS, test_module="import pytest\npytest.skip('no torch', allow_module_level=True)")
     *_, total, programs, root, other, not_applicable, outcome = pytester.runpytest_subprocess(
         "-q", "-p", "tests.skip_summary", "--durations=1"
     ).outlines
     assert total.startswith("skipped: 7;") and outcome.startswith("1 passed, 7 skipped")
     assert programs.split()[0] == "5" and programs.endswith("apt install blender build-essential iproute2 perl")
     assert root.split()[0] == "1" and "root" in root
-    assert other.split() == ["1", "no", "GPU"]
+    assert other.strip() == "1 no torch; pip install torch"
     assert not_applicable.split()[0] == "1"
 
 

@@ -300,7 +300,7 @@ class Settlement:
         if not is_home:
             programs = findings.programs or find_reported(self._read_errors(reply), self._folder.search_path)
             findings = msgspec.structs.replace(findings, programs=programs, seen={})
-        checks_sweep = findings.swept and policy.allows_repeats and not run.course.suspects_cleaner
+        is_suspect = findings.swept and policy.suspects_deletions(run.course)
         return Attempt(
             changes=reply.changes,
             seen=ChainMap(findings.seen, dict.fromkeys(run.append_only, ABSENT_ENTRY)) if is_home else run.seen,
@@ -310,7 +310,8 @@ class Settlement:
             is_trusted=is_home or run.audience is not Audience.OTHERS,
             is_finished=not (reply.timed_out or reply.signal),
             checks_deletions=not is_home and policy.has_home,
-            swept=select_unnamed(findings.swept, run.named) if checks_sweep else (),
+            swept=select_unnamed(findings.swept, run.named) if is_suspect else (),
+            checks_swept=policy.allows_repeats,
             append_only=run.append_only,
             appended=policy.files_with(FileUse.APPEND) if policy.allows_repeats else None,
             overwritten=run.overwritten | policy.files_with(FileUse.OVERWRITE),
@@ -335,7 +336,10 @@ class Settlement:
 
     def _list_warnings(self, reply: RunReply, attempt: Attempt, applied: AppliedAttempt) -> list[ActivityWarning]:
         warnings = [ActivityWarning("file-conflict", conflict) for conflict in applied.conflicts]
-        if not attempt.sees_all and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
+        if attempt.swept and attempt.is_finished:
+            message = f"it or a cleaner deleted {display_path(attempt.swept[0])}; `meshwit undo` restores it"
+            warnings.append(ActivityWarning("file-deleted", message))
+        elif not attempt.sees_all and attempt.is_finished and (deleted := find_unexplained_deletion(attempt)):
             message = (
                 f"it deleted {display_path(deleted)} and left no file of a similar name; `meshwit undo` restores it"
             )

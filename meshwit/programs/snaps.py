@@ -1,7 +1,7 @@
 """Recognizes programs that are installed as snaps.
 
 No snap starts in a view, because its launcher needs privileges. A confined one cannot use a copy of the folder either,
-because it has its own `/tmp`, and may not enter hidden folders.
+because it has temporary folders of its own, and may not enter hidden folders.
 """
 
 from __future__ import annotations

@@ -128,7 +128,7 @@ class Windows(OperatingSystem):
 
     def preserved_folder(self) -> Path:
         """Its path is short, because a copy adds that of its original, and Windows allows 260 characters by default."""
-        folder = Path(os.environ.get("LOCALAPPDATA") or self.cache_folder(), "meshwit", "run")
+        folder = Path(os.environ.get("LOCALAPPDATA") or self.cache_folder(), "meshwit-run")
         with suppress(OSError):
             folder.mkdir(parents=True, exist_ok=True)
         return folder

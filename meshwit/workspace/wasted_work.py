@@ -28,7 +28,7 @@ _REMEDIES: Final = {
     DiscardReason.LOCKED: f"end the program that holds the lock; {_AS_STATE}",
     DiscardReason.FAILURE: f"if the runs fail here too, correct the command; otherwise {_AT_HOME}",
     DiscardReason.SPECIAL: _IN_PLACE,
-    DiscardReason.CLEANED: "name the files that it deletes, or set MESHWIT_SCRATCH to a folder without a cleaner",
+    DiscardReason.CLEANED: "set MESHWIT_SCRATCH to a folder without a cleaner; if none ran, name the deleted files",
     DiscardReason.OUTSIDE: _IN_PLACE,
     DiscardReason.NO_VIEW: "MESHWIT_FILE_VIEW=off starts the runs without a view",
     DiscardReason.SERVING: "`meshwit doctor` checks the connections and disks",

@@ -17,6 +17,7 @@ from tests.programs.hosts import Shell, own_devices
 pytestmark = needs_posix("`find` that deletes")
 DAY_S = 24 * 3600
 AGES = {"a.mov": 10, "notes.txt": 20, "raw/b.mov": 30, "recent.txt": 0}
+OLDEST_FIRST = ["raw/b.mov", "notes.txt", "a.mov"]
 LIKE_MACOS = ("-atime", "+3", "-mtime", "+3")
 LIKE_A_CLUSTER = ("-atime", "+30")
 WORK = """
@@ -121,27 +122,42 @@ def test_a_cleaned_run_that_may_not_repeat_fails(job, tmp_path):
     ],
 )
 def test_a_run_deletes_files_itself(job, deleted, options, named, attempts):
-    job.run(f"DELETED={deleted} meshwit each --title tidy {options} python work.py ::: {named}")
+    done = job.run(f"DELETED={deleted} meshwit each --title tidy {options} python work.py ::: {named}")
+    assert ("cleaner" in done.stderr) == (attempts > 1 or bool(options))
     assert job.shell.files().keys() == job.before.keys() - {deleted} | {"out"}
     assert len(job.list_attempts()) == attempts
     job.shell("meshwit undo tidy")
     assert job.shell.files() == job.before
 
 
+@pytest.mark.long
+def test_a_job_that_consumes_the_oldest_files_repeats_one_run(job):
+    (job.shell.folder / "consume.py").write_text(f"import sys, work\nwork.work({OLDEST_FIRST}[int(sys.argv[1])])")
+    job.run("meshwit each -j1 python -B consume.py ::: 0 1 2")
+    assert job.shell.files().keys().isdisjoint(OLDEST_FIRST) and len(job.list_attempts()) == 4
+
+
 CALL = """
 import meshwit, subprocess
-with meshwit.Executor() as executor:
-    executor.options(requires="{}").submit(subprocess.run, ["python", "work.py", "notes.txt"], check=True).result()
+with meshwit.Executor(requires="not home") as executor:
+    executor.submit(subprocess.run, ["python", "work.py", "notes.txt"], check=True).result()
 """
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("line", ["meshwit each --requires 'not home' python work.py ::: notes.txt", "python call.py"])
-def test_a_cleaner_on_another_device(tmp_path, line):
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        pytest.param("meshwit each --requires 'not home' python work.py ::: notes.txt", 0, id="each"),
+        pytest.param("meshwit train --requires 'not home' -n 1 work.py notes.txt", 0, id="train"),
+        pytest.param("python call.py", 1, id="a call that may not run at home"),
+    ],
+)
+def test_a_cleaner_on_another_device(tmp_path, line, code):
     variables = COPIES | NO_RECALL | {"MESHWIT_SCRATCH": str(tmp_path / "scratch")}
     with own_devices(2, tmp_path, variables=variables) as (caller, _):
         shell = Shell(tmp_path / "work", caller)
-        (shell.folder / "call.py").write_text(CALL.format("not home"))
+        (shell.folder / "call.py").write_text(CALL)
         job = Job(shell, tmp_path / "gate")
 
         def cleaner(copy):
@@ -149,6 +165,6 @@ def test_a_cleaner_on_another_device(tmp_path, line):
             clean(tmp_path / "scratch", LIKE_MACOS)
             assert not (copy / "notes.txt").exists()
 
-        done = job.run(line, cleaner, code=None)
-        assert "cleaner" in done.stderr
-        assert job.before.items() <= shell.files().items()
+        done = job.run(line, cleaner, code)
+        assert "cleaner" in done.stdout + done.stderr
+        assert shell.files() == job.before | ({} if code else {"out": b"done"})

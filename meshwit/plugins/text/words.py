@@ -58,8 +58,8 @@ def _word_with_marks(blocks: frozenset[int]) -> re.Pattern[str]:
     """The pattern of a word with the marks in some blocks of Unicode. `\\w` excludes them; to allow all is slow."""
     codes = (block * _BLOCK + at for block in blocks for at in range(_BLOCK))
     marks = "".join(filter(_is_mark, map(chr, codes)))
-    letter = rf"(?:[^\W_]|[{marks}])"
-    return re.compile(rf"[^\W_]{letter}*(?:'{letter}+)*") if marks else _PLAIN_WORD
+    letters = rf"(?:[^\W_]++|[{marks}])"
+    return re.compile(rf"[^\W_]{letters}*(?:'{letters}+)*") if marks else _PLAIN_WORD
 
 
 def rank_words(counts: Counter[str], top: int | None) -> list[tuple[Any, ...]]:

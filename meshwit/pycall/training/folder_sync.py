@@ -15,9 +15,9 @@ from meshwit.blob import BlobSource
 from meshwit.pycall.folder_queries import ListRecent
 from meshwit.pycall.served_folder import Commit, Describe, Read
 from meshwit.pycall.worker.folder_mirror import FolderAccess
-from meshwit.workspace.copies.folder_copy import CLEANED, Workspace
+from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry, open_content
-from meshwit.workspace.paths import CACHE_FOLDER, join_inside, parents
+from meshwit.workspace.paths import CACHE_FOLDER, display_path, join_inside, parents
 
 _ABSENT = PathEntry(EntryKind.ABSENT)
 _Stamp = tuple[int, int]
@@ -53,13 +53,15 @@ class FolderSync:
         for _ in range(_COMMITS_MAX):
             if self._try_sending(open_files, is_last=is_last):
                 break
+        if is_last and self._workspace.was_cleaned and (gone := self._sent.keys() - self._stamps().keys()):
+            self._conflicts.append(f"{display_path(min(gone))} was not deleted, because a cleaner has visited the copy")
         return self._conflicts if is_last else []
 
     def _try_sending(self, open_files: Callable[[], Container[str]], *, is_last: bool) -> bool:
         stamps, packer = self._stamps(), ContentPacker(self._store)
-        if self._workspace.was_cleaned:  # the missing files would count as deleted
-            raise OSError(f"the copy in {self._workspace.private} {CLEANED}")
         changed = {path for path, _ in stamps.items() ^ self._sent.items()}
+        if self._workspace.was_cleaned:  # a missing file may not have been deleted by the script
+            changed &= stamps.keys()
         self._contested = {path: sides for path, sides in self._contested.items() if path in changed}
         if not changed:
             return True

@@ -97,13 +97,14 @@ class RepeatPolicy:
         has_home: the caller's device can run the job.
         requires_view: no run may use a copy.
         distrusts_failures: they do not count, although that device is away.
+        deletes_old_files: a repeat has shown that the job's runs do so themselves, and not a cleaner.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
     """
 
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
         self.has_home, self.allows_repeats = True, allows_repeats
-        self.requires_view = self.distrusts_failures = False
+        self.requires_view = self.distrusts_failures = self.deletes_old_files = False
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE
         self.file_uses: dict[bytes, FileUse] = {}
@@ -122,6 +123,10 @@ class RepeatPolicy:
     def must_check(self, failure: Hashable) -> bool:
         """Whether a failure in a partial copy must be repeated, because the caller's device has not had it yet."""
         return (self.has_home or self.distrusts_failures) and self.allows_repeats and failure not in self._confirmed
+
+    def suspects_deletions(self, course: RunCourse) -> bool:
+        """Whether old files that vanish in this attempt may be the work of a cleaner."""
+        return not (self.deletes_old_files or course.suspects_cleaner)
 
     def plan_repeat(self, course: RunCourse, discard: Discard, attempt: Attempt, device: str) -> RunCourse | None:
         """The course after a discarded attempt; None if the run fails instead."""
@@ -189,6 +194,7 @@ class RepeatPolicy:
                 self._contradict(course)
         elif attempt.is_home:
             self._confirmed.add(failure)
+        self.deletes_old_files |= course.suspects_cleaner and bool(attempt.findings.swept)
         if course.place is RunPlace.ALONE:
             self.file_uses |= {
                 path: _classify_use(path, earlier, attempt, approval) for path, earlier in course.contested.items()

@@ -32,7 +32,7 @@ class DiscardReason(enum.Enum):
     PROGRAM = "lacked a program"
     CONFLICT = "used a file that changed meanwhile"
     DELETION = "deleted a file on another device"
-    CLEANED = "may have lost files to a cleaner"
+    CLEANED = "deleted old files or met a cleaner"
     SPECIAL = "made a change that only works in place"
     FAILURE = "failed in a way that had to be checked here"
     UNUSABLE = "returned changes that could not be applied"
@@ -95,7 +95,8 @@ class Attempt(NamedTuple):
         is_trusted: it ran on a device of the caller's owner.
         is_finished: false after a timeout, a crash or an interruption. Then it only adds to the folder.
         checks_deletions: it could have moved files out of its copy unnoticed.
-        swept: the files that it does not name, and that a cleaner may have deleted. Empty if no repeat can tell.
+        swept: the files that it does not name, and that a cleaner may have deleted.
+        checks_swept: a repeat can tell who has deleted those.
         keeps_conflicts: it cannot be repeated, so both versions of a conflicting file are kept.
         append_only: files that it only appends to.
         appended: files that other runs of the job were seen to append to; None if no repeat can show that.
@@ -118,6 +119,7 @@ class Attempt(NamedTuple):
     is_finished: bool = True
     checks_deletions: bool = False
     swept: Sequence[bytes] = ()
+    checks_swept: bool = False
     keeps_conflicts: bool = False
     append_only: Container[bytes] = ()
     appended: Container[bytes] | None = None
@@ -212,8 +214,8 @@ def check_findings(attempt: Attempt) -> Discard | None:
         return Discard(
             DiscardReason.DELETION, f"deleted {display_path(lost)} and left no file of a similar name", [lost]
         )
-    if attempt.swept and attempt.is_finished:
-        detail = f"lost {display_path(attempt.swept[0])}, an old file that it does not name"
+    if attempt.swept and attempt.checks_swept and attempt.is_finished:
+        detail = f"deleted {display_path(attempt.swept[0])} without naming it, unless a cleaner did"
         return Discard(DiscardReason.CLEANED, detail, attempt.swept[:1])
     return None
 

@@ -55,8 +55,6 @@ COPIED_BYTES_MAX: Final = 10**9
 """The limit for unnamed files, where there are neither leases nor clones. Every slot needs a copy."""
 DIGESTED_BYTES_MAX: Final = 16_000_000
 """A larger file is compared with its original, since another version hardly shares so long a start by chance."""
-CLEANED: Final = "lost files to a cleaner of old files"
-"""It completes "it ..."."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -246,7 +244,7 @@ class Workspace:
             result.findings, outside=outside or result.findings.outside, is_approximate=is_approximate
         )
         if self.was_cleaned:
-            findings = msgspec.structs.replace(findings, was_cleaned=True, special=CLEANED)
+            findings = msgspec.structs.replace(findings, was_cleaned=True, special="met a cleaner of old files")
             self._bait.renew()
         return result._replace(findings=findings)
 
