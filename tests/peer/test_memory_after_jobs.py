@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import subprocess
+import sys
 import weakref
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -23,6 +25,7 @@ from meshwit.peer.leader.steps import blob_origins
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.monitors import memory_release
+from tests.patience import PATIENCE_S
 from tests.peer.leader.leader_harness import LeaderHarness, grid
 from tests.peer.worker.small_engines import SmallMesh, WatchedJob, registry, until
 
@@ -192,23 +195,42 @@ def test_latest_blob_producers_are_remembered(monkeypatch):
     assert known.of_all([("3", 1), ("9", 1), ("2", 1), ("0", 1)]) == ["b", "a"]
 
 
-@pytest.mark.parametrize(("count", "size"), [(1, 12 * memory_release.GROWN_BYTES), (50_000, 2)])
-def test_idle_peer_collects_garbage(monkeypatch, count, size):
-    class Ring(list):
-        pass
+IDLE_PEER = """
+import asyncio, gc, sys, weakref
+from meshwit.peer.monitors import memory_release
 
-    async def main():
-        watching = asyncio.create_task(memory_release.release_memory(lambda: False))
-        await asyncio.sleep(0)
-        ring = Ring(b"x" * size for _ in range(count))
-        ring.append(ring)
-        gc.collect()  # now it is old, and waits for a full search
-        freed = asyncio.Event()
-        weakref.finalize(ring, freed.set)
-        del ring
-        await asyncio.wait_for(freed.wait(), 30)
-        watching.cancel()
+class Ring(list):
+    pass
 
-    gc.collect()
-    monkeypatch.setattr(memory_release, "CHECK_S", 0.05)
-    asyncio.run(main())
+async def main(count, size, past):
+    held = [b"x" * 60_000 for _ in range(2 * size // 60_000)] if past == "freed" else []
+    del held[:-1]  # the last block keeps the C library from returning the others by itself
+    if past == "shrunk":
+        held = b"x" * (2 * size)
+    checked = asyncio.Event()
+    watching = asyncio.create_task(memory_release.release_memory(checked.set))
+    await asyncio.sleep(0)
+    if past == "shrunk":
+        del held
+        await checked.wait()
+    ring = Ring(b"x" * size for _ in range(count))
+    ring.append(ring)
+    freed = asyncio.Event()
+    weakref.finalize(ring, freed.set)
+    del ring
+    await freed.wait()
+    watching.cancel()
+
+gc.disable()
+memory_release.CHECK_S = 0.01
+asyncio.run(main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]))
+"""
+LARGE = 6 * memory_release.GROWN_BYTES
+
+
+@pytest.mark.parametrize(
+    ("count", "size", "past"), [(1, LARGE, "none"), (1, LARGE, "freed"), (1, LARGE, "shrunk"), (50_000, 2, "none")]
+)
+def test_idle_peer_collects_garbage(count, size, past):
+    """The resident size depends on all that a process has done, so each case has a new process with a known past."""
+    subprocess.run([sys.executable, "-c", IDLE_PEER, str(count), str(size), past], check=True, timeout=PATIENCE_S)

@@ -25,17 +25,20 @@ TRIMS: Final = 6
 async def release_memory(is_busy: Callable[[], bool]) -> None:
     """Collect cycles and trim the heap whenever the peer has grown and is idle. Runs until cancelled."""
     process, garbage = psutil.Process(), GarbageWatch()
-    before, left = process.memory_info().rss, 0
+    SYSTEM.trim_heap()  # otherwise garbage could fill free pages that are still resident, and never show as growth
+    lowest, left = process.memory_info().rss, 0
     while True:
         await next_tick(CHECK_S)
         if is_busy():
             continue
-        if process.memory_info().rss > before + GROWN_BYTES:
+        resident = process.memory_info().rss
+        lowest = min(lowest, resident)
+        if resident > lowest + GROWN_BYTES:
             left = TRIMS
         if left:
             left -= 1
             gc.collect()
             await asyncio.to_thread(SYSTEM.trim_heap)
-            before = process.memory_info().rss
+            lowest = process.memory_info().rss
         elif garbage.collect_if_grown():
             await asyncio.to_thread(SYSTEM.trim_heap)
