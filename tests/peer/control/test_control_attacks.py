@@ -20,6 +20,7 @@ from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import MeshEvent
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from tests.fake_peer import FakePeer
+from tests.patience import run_steadily
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -46,7 +47,7 @@ def attacked(folder: Path, attack: Attack, limits: ControlLimits | None = None) 
             assert len(asyncio.all_tasks()) == 1
             return peer
 
-    return asyncio.run(main())
+    return run_steadily(main())
 
 
 def get(path: str, port: int, token: str, **headers: str) -> str:

@@ -42,6 +42,7 @@ from meshwit.peer.control.job_messages import Pause, Plan, Submit, encode
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.server import ControlLimits
 from tests.fake_jobs import EMPTY, FakeJob, FakeJobs, ServedJobs
+from tests.patience import advance_clock
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -514,8 +515,8 @@ def test_idle_client_is_disconnected(jobs, tmp_path):
 
 
 def test_open_job_outlives_request_timeout(jobs, tmp_path):
-    limits = ControlLimits(close_timeout_s=1, request_timeout_s=0.05)
-    with ServedJobs(tmp_path, jobs, limits) as served, start_job(served.client, make_request(jobs), jobs.codec) as job:
+    with ServedJobs(tmp_path, jobs) as served, start_job(served.client, make_request(jobs), jobs.codec) as job:
+        served.call(lambda: advance_clock(2 * served.limits.request_timeout_s))
         assert job.wait(0.3) is None
         served.call(lambda: jobs.led[0].end(EMPTY))
         assert job.result() == EMPTY

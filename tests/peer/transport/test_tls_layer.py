@@ -15,6 +15,7 @@ from meshwit.peer.transport.connection import Connection
 from meshwit.peer.transport.frames import Channel, FrameTarget, frame_header
 from meshwit.peer.transport.settings import LinkSettings
 from meshwit.peer.transport.tls_layer import start_tls
+from tests.patience import run_steadily
 
 
 @pytest.fixture
@@ -171,7 +172,7 @@ def test_slow_reader_stays_and_stalled_reader_is_dropped(server, megabytes):
             assert not reader.ended.done()
             assert (await asyncio.wait_for(reader.ended, 30)).kind == "timeout"
 
-    asyncio.run(main())
+    run_steadily(main())
 
 
 def test_tampered_record_closes_after_earlier_frames(server):

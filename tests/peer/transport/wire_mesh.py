@@ -14,6 +14,7 @@ from meshwit.peer.transport.peer_info import PeerInfo
 from meshwit.peer.transport.tls import make_certificate
 from meshwit.peer.transport.tls_transport import TlsTransport
 from meshwit.peer.trust.keys import DeviceKey, verify
+from tests.patience import run_steadily
 
 LOOPBACK = ("127.0.0.1",)
 
@@ -150,4 +151,4 @@ def run(main, limit_s: float = 20) -> None:
         async with asyncio.timeout(limit_s):
             await main()
 
-    asyncio.run(limited())
+    run_steadily(limited())
