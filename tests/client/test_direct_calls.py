@@ -114,9 +114,10 @@ def test_direct_calls_obey_limit_without_blocking(executor: meshwit.Executor, tm
 
 def test_direct_calls_end_with_their_stream(executor: meshwit.Executor, monkeypatch: pytest.MonkeyPatch) -> None:
     """A program that changes a setting gets a new stream each time."""
+    earlier = set(threading.enumerate())
 
     def streams() -> int:
-        return sum(each.name in ("meshwit outcomes", "meshwit stream") for each in threading.enumerate())
+        return sum(each.name in ("meshwit outcomes", "meshwit stream") for each in set(threading.enumerate()) - earlier)
 
     for setting in "abcd":
         monkeypatch.setenv("SET_BETWEEN_CALLS", setting)

@@ -145,22 +145,24 @@ def test_max_workers_spans_all_options():
         assert not overlap([executor.options(retries=x % 2).submit(stay, 0.3) for x in range(4)])
 
 
-def test_the_next_call_does_not_wait_for_callbacks():
+def test_the_next_call_does_not_wait_for_callbacks(tmp_path):
     with meshwit.Executor(1) as executor:
         got = []
-        executor.submit(time.sleep, 0.3)
+        executor.submit(importable.held_until, str(tmp_path / "gate"))
         first = executor.submit(int)
         first.add_done_callback(lambda _: got.append(executor._streams._limit.room))
+        (tmp_path / "gate").touch()
         first.result(PATIENCE_S)
     assert got == [1], "its place is free before the callback runs"
 
 
-def test_cancel_calls_queued_behind_other_options():
+def test_cancel_calls_queued_behind_other_options(tmp_path):
     executor = meshwit.Executor(1)
-    first = executor.submit(time.sleep, 1)
+    first = executor.submit(importable.held_until, str(tmp_path / "gate"))
     while not first.running() and not first.done():
         time.sleep(0.01)
     waiting = executor.options(retries=1).submit(int)
+    waiting.add_done_callback(lambda _: (tmp_path / "gate").touch())
     executor.shutdown(cancel_futures=True)
     assert waiting.cancelled()
 

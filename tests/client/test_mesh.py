@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import subprocess
 import sys
@@ -133,15 +134,23 @@ def running_job(served) -> Iterator[MeshJob]:
     job.result(PATIENCE_S)
 
 
-def kept(found):
-    return [each for each in found if each and not isinstance(each, events.LanesChanged | events.Progressed)]
+def read_until_wait(stream):
+    """Return the lasting events up to the job's wait, which is the last of them."""
+    found = []
+    with contextlib.closing(stream):
+        for each in stream:
+            if each and not isinstance(each, events.LanesChanged | events.Progressed):
+                found.append(each)
+            if isinstance(each, events.Waited):
+                return found
+    raise AssertionError(f"the events ended early: {found}")
 
 
 def test_events_resume_from_sequence_number(served, running_job):
-    all_events = kept(served.client.job_events(running_job.id, idle_s=1.0))
+    all_events = read_until_wait(served.client.job_events(running_job.id))
     numbers = [each.number for each in all_events]
     assert numbers == sorted(set(numbers)) and isinstance(all_events[0], events.JobStarted)
-    assert kept(served.client.job_events(running_job.id, numbers[2], idle_s=1.0)) == all_events[3:]
+    assert read_until_wait(served.client.job_events(running_job.id, numbers[2])) == all_events[3:]
     with pytest.raises(meshwit.PeerError):
         next(served.client.job_events("nonsense"))
 

@@ -206,7 +206,7 @@ def test_pause_survives_takeover(tmp_path: Path):
             await until(lambda: job.peers.get("e1", 0) > 2, "both are at work")
             first.leader_service.pause(job.job)
             known = first.replicated.replication.core.jobs[job.job.id]
-            await until(lambda: second.services.free_slots == second.workers, "what ran has ended")
+            await until(lambda: all(e.services.free_slots == e.workers for e in mesh.engines), "what ran has ended")
             await until(
                 lambda: known.replicas.durable == known.versions[known.term.log] > 1, "all is recorded at the other"
             )
@@ -263,22 +263,27 @@ def test_leaderless_cancel_keeps_log(tmp_path: Path):
 
 
 def test_next_leader_inherits_log(tmp_path: Path):
-    script = r'Job:Main() { Grid.ForEach(x in ["a,b\nc,2\nTotal,2"]) => Table.Parse(x); '
-    script += 'Loop(2) { Trace("tick"); Pause(1500); } }'
+    script = r"""Job:Main(String:folder, String:gate)
+    {
+        Grid.ForEach(x in ["a,b\nc,2\nTotal,2"]) => Table.Parse(x);
+        Loop(2) { Trace("tick"); Int:y = Lab.NoteAndWait(1, folder, gate); }
+    }"""
+    (begun := tmp_path / "begun").mkdir()
 
     async def main() -> None:
         async with small_mesh(2, tmp_path, kept=True) as mesh:
             first, second = mesh.engines
             for one, other in ((first, second), (second, first)):
                 one.replicated.replication.rank([other.me])
-            job = WatchedJob(first, script)
+            job = WatchedJob(first, script, str(begun), str(tmp_path / "gate"))
             known = first.replicated.replication.core.jobs[job.job.id]
-            await until(lambda: any(isinstance(each, events.Waited) for each in job.job.feed.log.after(0)), "it waits")
+            await until(lambda: any(begun.iterdir()), "it waits")
             await first.replicated.secured(job.job)
             await until(lambda: known.replicas.durable == known.versions[known.term.log] > 1, "all is recorded")
             mesh.cut(first, second)
             await until(lambda: second.leader_service.jobs, "it is taken over")
             (taken,) = second.leader_service.jobs
+            (tmp_path / "gate").touch()
             await until(taken.ended.is_set, "it has ended")
             reported = taken.feed.log.after(0)
             note, *traces = (each for each in reported if isinstance(each, events.Printed | events.Traced))

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
+import threading
 
+import psutil
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -115,8 +118,21 @@ def test_conflicts_lose_nothing(runs):
     }
 
 
-@pytest.mark.parametrize(("end", "options"), [("kill -9 $$", {}), ("sleep 60", {"timeout_s": 0.3})])
-def test_an_unfinished_run_only_adds_files(runs, end, options):
+class LateTimer(threading.Timer):
+    """Starts to count only when the command has come to its `sleep 61`, however long that takes."""
+
+    def run(self):
+        while not self.finished.wait(0.01):
+            for child in psutil.Process().children(recursive=True):
+                with contextlib.suppress(psutil.Error):
+                    if child.cmdline() == ["sleep", "61"]:
+                        return super().run()
+        return None
+
+
+@pytest.mark.parametrize(("end", "options"), [("kill -9 $$", {}), ("sleep 61", {"timeout_s": 0.1})])
+def test_an_unfinished_run_only_adds_files(runs, monkeypatch, end, options):
+    monkeypatch.setattr(threading, "Timer", LateTimer)
     runs.shell("echo old | tee a c log")
     runs.settlement.policy.has_home = False
     assert runs.start(f"echo half > a; touch b; rm c; echo new >> log; {end}", **options)().reply.failure

@@ -280,11 +280,11 @@ def test_segments_are_reused():
 
 @needs_posix("count of descriptors")
 def test_many_arrays_held_at_once_need_few_descriptors():
+    before = psutil.Process().num_fds()
     arrays = [np.full(1 << 15, float(n)) for n in range(400)]
     outcome = drive("double", arrays, batch_size=20)
     assert all(np.array_equal(outcome.values[n], array * 2) for n, array in enumerate(arrays))
-    if sys.platform != "win32":
-        assert psutil.Process().num_fds() < 350
+    assert psutil.Process().num_fds() - before < 330
 
 
 def test_program_is_shared_by_all_workers():
@@ -632,7 +632,7 @@ def test_no_orphan_when_the_pool_is_killed(activity, tmp_path):
         workers = [child.pid for child in psutil.Process(parent.pid).children()]
         parent.kill()
     try:
-        wait_until(lambda: not any(map(alive, group + workers)), "all have ended", 5.0)
+        wait_until(lambda: not any(map(alive, group + workers)), "all have ended")
     finally:
         for pid in filter(alive, pids):
             os.kill(pid, signal.SIGKILL)
