@@ -2,15 +2,34 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from cli_process import environment
 
+from meshwit.peer.exec import process_start
+
 Cli = Callable[..., "subprocess.CompletedProcess[str]"]
+
+
+@pytest.fixture(autouse=True)
+def _end_early_workers() -> Iterator[None]:
+    """End the unused workers of a command that ran in this process, as the end of its own process would.
+
+    Otherwise the next pool of any module adopts them, with the variables and the folder of the test that started them.
+    """
+    yield
+    while process_start._early:
+        process = process_start._early.pop()
+        process.popen.kill()
+        process.popen.wait()
+        for descriptor in (process.to_worker, process.from_worker, process.lifeline):
+            if descriptor >= 0:
+                os.close(descriptor)
 
 
 @pytest.fixture
