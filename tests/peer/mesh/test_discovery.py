@@ -20,6 +20,7 @@ from meshwit.model.ids import mesh_id
 from meshwit.peer.mesh.lan import discovery
 from meshwit.peer.mesh.lan.discovery import Discovery, announced_hosts, browse
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind
+from meshwit.peer.mesh.lan.mdns_responder import CLOSE_LIMIT_S, Responder
 from meshwit.peer.mesh.lan.sightings import (
     ADDRESSES_MAX,
     NEWS_BURST,
@@ -31,6 +32,7 @@ from meshwit.peer.mesh.lan.sightings import (
     read_sighting,
 )
 from tests.netlab import Host, Netlab, command, require_netlab
+from tests.patience import advance_clock, run_steadily
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -170,6 +172,23 @@ def test_missing_interface_is_tolerated():
         assert await browse(0.05, survey=lambda: gone) == []
 
     asyncio.run(asyncio.wait_for(main(), 20))
+
+
+def test_sockets_close_although_the_farewell_times_out():
+    async def main() -> None:
+        responder = Responder(4, lambda _: None, lambda _: None)
+        await responder.open(["127.0.0.1"])
+        await responder.announce(INSTANCE, HASH, 7723, ["127.0.0.1"])
+        zeroconf = responder._zeroconf.zeroconf
+        transports = [reader.transport for reader in zeroconf.engine.readers]
+        closing = asyncio.create_task(responder.close())
+        while zeroconf.registry.async_get_service_infos():
+            await asyncio.sleep(0)
+        advance_clock(CLOSE_LIMIT_S)
+        await closing
+        assert transports and all(each.is_closing() for each in transports)
+
+    run_steadily(main())
 
 
 PEER = """

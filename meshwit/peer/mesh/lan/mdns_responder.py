@@ -149,9 +149,11 @@ class Responder:
             await browser.async_cancel()
         if self._zeroconf is not None:
             senders = list(self._zeroconf.zeroconf.engine.senders)
-            with contextlib.suppress(TimeoutError, Error, OSError):
-                async with asyncio.timeout(CLOSE_LIMIT_S):
-                    await self._zeroconf.async_close()
+            for _ in range(2):  # if the first try ends during the withdrawal, only the second closes the sockets
+                with contextlib.suppress(TimeoutError, Error, OSError):
+                    async with asyncio.timeout(CLOSE_LIMIT_S):
+                        await self._zeroconf.async_close()
+                    break
             for sender in senders:  # on Windows, asyncio never finishes closing one that is still sending
                 sender.transport.abort()
             await asyncio.sleep(0)
