@@ -225,7 +225,7 @@ def test_cancel_during_async_start_leaves_no_job():
             await asyncio.sleep(wait_s)
             task.cancel()
         await asyncio.sleep(0.5)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while jobs:
                 await asyncio.sleep(0.01)
 

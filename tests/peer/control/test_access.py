@@ -11,6 +11,7 @@ from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control.access import CODE_S, PAGES_MAX, Access
 from meshwit.peer.control.api import PeerError
 from tests.fake_jobs import FakeJobs, ServedJobs
+from tests.patience import PATIENCE_S
 
 
 class Clock:
@@ -77,7 +78,7 @@ def client(tmp_path):
 
 def request(client: ControlClient, method: str, path: str, body: object = None, **headers: str):
     """Status, headers and text of the answer to a request without the owner's token."""
-    connection = HTTPConnection("127.0.0.1", client.runtime.port, timeout=10)
+    connection = HTTPConnection("127.0.0.1", client.runtime.port, timeout=PATIENCE_S)
     given = {"Content-Type": "application/json"} | {name.replace("_", "-"): value for name, value in headers.items()}
     connection.request(method, path, None if body is None else json.dumps(body), given)
     answer = connection.getresponse()

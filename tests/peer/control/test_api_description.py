@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from meshwit.plugins.discovery import installed
+from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
 
@@ -18,7 +19,7 @@ def fetch(served: ServedEngine, path: str) -> object:
     request = urllib.request.Request(
         f"http://127.0.0.1:{runtime.port}{path}", headers={"Authorization": f"Bearer {runtime.token}"}
     )
-    with urllib.request.urlopen(request, timeout=10) as answer:
+    with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
         return json.load(answer)
 
 

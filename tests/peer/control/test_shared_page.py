@@ -13,6 +13,7 @@ import pytest
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.server import ControlLimits
 from tests.fake_jobs import FakeJobs, ServedJobs
+from tests.patience import PATIENCE_S
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -40,7 +41,7 @@ class Visitor:
         """Status and answer."""
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        connection = HTTPSConnection(*self.place, context=context, timeout=10)
+        connection = HTTPSConnection(*self.place, context=context, timeout=PATIENCE_S)
         given = {"Content-Type": "application/json", "Authorization": f"Bearer {self.key}"}
         given |= {name.replace("_", "-"): value for name, value in headers.items()}
         try:

@@ -33,9 +33,11 @@ from meshwit.peer.trust.membership import create_mesh
 from meshwit.peer.trust.profile_store import Home
 
 PATIENCE_S = 15.0
-"""Limit for work that takes tenths of a second on a free machine."""
-LIMIT_S = 20.0
-"""Limit for a whole test."""
+"""Limit for work that takes tenths of a second on a free machine. A higher one would hide that a peer needed one of its
+periodic repairs. Waits count their rounds instead of reading the clock, so they last longer on a busy machine."""
+POLL_S = 0.005
+LIMIT_S = 180.0
+"""Ends a test that hangs."""
 
 
 def isolate_peers(monkeypatch, folder: Path) -> None:
@@ -248,11 +250,8 @@ class Lab:
 
     async def until(self, condition: Callable[[], object], what: str = "") -> None:
         """Waits until a condition holds; on failure shows the state of all devices."""
-        limit = time.monotonic() + PATIENCE_S
-        while not condition():
-            if time.monotonic() > limit:
-                raise AssertionError(f"it never came to this: {what}\n{self._describe_peers()}")
-            await asyncio.sleep(0.01)
+        if not await _poll(condition, 2 * POLL_S):
+            raise AssertionError(f"it never came to this: {what}\n{self._describe_peers()}")
 
     async def until_all_know(self, *devices: Device) -> None:
         """Waits until each of them considers exactly all of them alive."""
@@ -341,10 +340,15 @@ def run_in_mesh(folder: Path, names: str, test) -> None:
 
 async def until(condition: Callable[[], object], what: str = "") -> None:
     """Waits until a condition holds; fails if it never does."""
-    limit = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < limit, f"it never came to this: {what}"
-        await asyncio.sleep(0.005)
+    assert await _poll(condition, POLL_S), f"it never came to this: {what}"
+
+
+async def _poll(condition: Callable[[], object], every_s: float) -> bool:
+    for _ in range(round(PATIENCE_S / every_s)):
+        if condition():
+            return True
+        await asyncio.sleep(every_s)
+    return False
 
 
 def run_in_lab(folder: Path, test) -> None:

@@ -30,7 +30,6 @@ MEASURABLE = "GustavsonMultiply"
 def _isolated(monkeypatch, tmp_path):
     isolate_peers(monkeypatch, tmp_path)
     monkeypatch.setattr(benchmark_service, "BUSY_PATIENCE_S", 0.0)
-    monkeypatch.setattr(small_peers, "LIMIT_S", 90.0)
     monkeypatch.setattr(small_peers, "PATIENCE_S", 60.0)
 
 

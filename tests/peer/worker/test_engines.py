@@ -241,13 +241,16 @@ def test_paused_job_starts_no_tasks(stage, tmp_path):
     folder, gate = tmp_path / "begun", tmp_path / "gate"
     folder.mkdir()
 
+    def holds_one_item(engine):
+        service = engine.services.worker_service
+        return sum(service._left.values()) == 1 and not service._recalls
+
     async def main():
         job = WatchedJob(leader, WAITS, str(folder), str(gate), 12)
         await until(lambda: len(list(folder.iterdir())) == 3, "all are at it")
         leader.leader_service.pause(job.job)
         await until(lambda: any(isinstance(event, events.Paused) for event in job.seen), "it says so")
-        # Waiting items come back in messages; a peer has answered once its running item has ended.
-        await asyncio.sleep(0.2)
+        await until(lambda: all(map(holds_one_item, stage.engines)), "the waiting items are taken back")
         gate.touch()
         await until(lambda: sum(job.peers.values()) >= 3, "what ran has ended")
         for _ in range(20):
