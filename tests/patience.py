@@ -11,8 +11,8 @@ T = TypeVar("T")
 
 PATIENCE_S: Final = 60.0
 """Limit of a wait for something that must happen. Only a failing test pays it; a lower one fails on busy machines."""
-STEP_S: Final = 0.01
-"""The most that a steady clock advances at once. It must be far below the shortest timeout that a test sets."""
+STEP_S: Final = 0.02
+"""The most that a steady clock advances at once: above a tick of Windows' clock, and far below the tests' timeouts."""
 
 
 def run_steadily(main: Coroutine[Any, Any, T]) -> T:
