@@ -63,12 +63,22 @@ def test_the_files_of_a_script(folder):
     assert read_files(folder) == describe_files(b"old\n")
 
 
-@pytest.mark.parametrize("per_run", [64, pytest.param(1, marks=pytest.mark.long)])
-def test_the_outputs_of_commands(folder, per_run):
-    """A journal record ends with the size of the list of ended runs. Among 256 sizes, one ends in 0x1A."""
+def run_and_undo(folder, options, values):
+    """Return the files after a job that writes those of these values, and after its undo."""
     (folder / "write.py").write_text(WRITE)
-    command = ["python" if os.name == "nt" else "python3", "-S", "write.py", ":::", *map(str, BYTES)]
-    run_meshwit(folder, "each", "--title", "bytes", "-j1", f"-n{per_run}", *command)
+    command = "python" if os.name == "nt" else "python3", "-S", "write.py", ":::", *map(str, values)
+    run_meshwit(folder, "each", "--title", "bytes", *options, *command)
     written = read_files(folder)
     run_meshwit(folder, "undo", "bytes")
-    assert (written, read_files(folder)) == (describe_files(b"new\r\n"), describe_files(b"old\n"))
+    return written, read_files(folder)
+
+
+def test_the_outputs_of_commands(folder):
+    assert run_and_undo(folder, ["-n64"], BYTES) == (describe_files(b"new\r\n"), describe_files(b"old\n"))
+
+
+def test_a_journal_record_that_ends_with_the_byte(folder):
+    """The record of a run ends with the size that the job log had before it."""
+    (folder / "log").write_bytes(b"\n".rjust(0x1A))
+    written, restored = run_and_undo(folder, ["-j1", "--joblog", "+log"], [1, 2])
+    assert written["1.bin"] == b"new\r\n\1" and restored == describe_files(b"old\n")
