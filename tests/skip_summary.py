@@ -50,6 +50,7 @@ PACKAGES = {
 }
 """The Debian package for each word in the reason of a skip."""
 OTHER_SOURCES = {
+    "make-4.4": "install it from conda-forge, and set MESHWIT_TEST_NEW_MAKE to its path",
     "pwsh": "conda-forge has it as powershell",
     "torch": "pip install torch",
     "snakemake": "pip install snakemake",

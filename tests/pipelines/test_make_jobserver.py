@@ -25,7 +25,7 @@ FILES = {
 def desk():
     require_programs(make := os.environ.get("MESHWIT_TEST_NEW_MAKE", "make"))
     if b"--jobserver-style" not in subprocess.check_output([make, "--help"]):
-        pytest.skip("make 4.4 is not installed")
+        pytest.skip("needs make-4.4")
     with desk_of(2) as made:
         shutil.copy(shutil.which(make), made.base / "make")
         yield made
