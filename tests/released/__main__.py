@@ -11,7 +11,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
 from pathlib import Path
 
@@ -29,8 +28,7 @@ def build(commit: str, work: Path, into: Path) -> None:
     """Make a wheel of a commit, with the time of that commit, so that it is the same each time."""
     archive, source = work / "source.tar", work / "source"
     git("archive", "-o", str(archive), commit)
-    with tarfile.open(archive) as packed:
-        packed.extractall(source, filter="data")
+    stored_home.extract_archive(archive, source)
     subprocess.run(
         [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", str(into), str(source)],
         env={**os.environ, "SOURCE_DATE_EPOCH": git("log", "-1", "--format=%ct", commit)},
