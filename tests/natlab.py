@@ -22,20 +22,13 @@ import time
 from pathlib import Path
 from typing import Self
 
-import pytest
-
 from tests.netlab import Host, command, load_filters, new_lab_name, remove, require_netlab, sweep
+from tests.portability import require_programs
 
 KINDS = ("public", "cloud", "home", "loud", "symmetric", "office")
 PUBLIC = "11.0.0"
 """miniupnpd rejects the ranges that are reserved for tests. The lab has no route to the real network."""
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-
-
-def require_programs(*names: str) -> None:
-    """Skip the test unless these programs are installed."""
-    if absent := [name for name in names if shutil.which(name) is None]:
-        pytest.skip(f"needs {', '.join(absent)}")
 
 
 def ip(host: Host, *lines: str) -> None:

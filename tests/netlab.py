@@ -67,15 +67,10 @@ def _missing_for_filters() -> str:
     return ""
 
 
-def require_filters() -> None:
-    """Skip the calling test where packets cannot be filtered."""
-    if reason := missing() or _missing_for_filters():
-        pytest.skip(reason)
-
-
 def load_filters(namespace: str, rules: str) -> None:
     """Give rules to `nft` in a namespace, or skip the test. So only a test that filters packets needs that program."""
-    require_filters()
+    if reason := missing() or _missing_for_filters():
+        pytest.skip(reason)
     command("ip", "netns", "exec", namespace, "nft", "-f", "-", text=rules + "\n")
 
 

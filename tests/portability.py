@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import functools
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -32,6 +33,17 @@ def needs_posix(facility: str) -> pytest.MarkDecorator:
 def needs_linux(facility: str) -> pytest.MarkDecorator:
     """Skip a test on all systems but Linux."""
     return pytest.mark.skipif(sys.platform != "linux", reason=f"only Linux has {facility}")
+
+
+def find_program(name: str) -> str:
+    """Return the path of a program, or skip the test."""
+    return shutil.which(name) or pytest.skip(f"{name} is not installed")
+
+
+def require_programs(*names: str) -> None:
+    """Skip the test unless these programs are installed."""
+    for name in names:
+        find_program(name)
 
 
 def require_mitsuba() -> None:

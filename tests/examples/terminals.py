@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import signal
 import subprocess
 import threading
@@ -13,8 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
-import pytest
-
+from tests.portability import find_program
 from tests.selection import skip_as_not_applicable
 
 PATIENCE_S = 600
@@ -46,11 +44,6 @@ SHELLS = {
     "pwsh": (["-NoProfile", "-Command", POWERSHELL_LOOP], POWERSHELL_OFFLINE),
 }
 """The arguments and variables of each shell. Line editors are off, since they redraw what is typed."""
-
-
-def find_program(name: str) -> str:
-    """Return the path of a program, or skip the test."""
-    return shutil.which(name) or pytest.skip(f"{name} is not installed")
 
 
 class Result(NamedTuple):

@@ -7,7 +7,6 @@ Only the film's number of samples is lowered, in the script, so that it takes se
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import os
 import re
 import shutil
@@ -21,9 +20,10 @@ from typing import NamedTuple
 import pytest
 
 from tests.examples.example_runner import EXAMPLES
-from tests.examples.terminals import PATIENCE_S, SHELLS, Terminal, find_program
+from tests.examples.terminals import PATIENCE_S, SHELLS, Terminal
 from tests.file_view.user_hosts import Desk, desk_of
 from tests.mesh.devices import wait_for
+from tests.portability import find_program, require_mitsuba
 from tests.test_docs import ROOT, blocks, commands
 
 pytestmark = pytest.mark.long
@@ -129,8 +129,7 @@ def open_reader(
         desk.devices[1].account.disabled += filter(None, map(shutil.which, ("ffmpeg", "make", "cc")))
 
     find_program(shell)
-    if not importlib.util.find_spec("mitsuba"):
-        pytest.skip("mitsuba is not installed")
+    require_mitsuba()
     with desk_of(2, prepare=prepare, has_peers=False) as desk, contextlib.ExitStack() as stack:
         yield Reader(shell, desk, stack)
 

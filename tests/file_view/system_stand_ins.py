@@ -8,14 +8,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-
-def require_programs(*names):
-    for name in names:
-        if not shutil.which(name):
-            pytest.skip(f"{name} is not installed")
-
 
 def write_files(folder, contents):
     """Create executable files, or symbolic links where the content is a path."""

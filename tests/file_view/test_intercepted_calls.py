@@ -7,8 +7,9 @@ import sys
 import pytest
 
 from meshwit.bench.fingerprint import cpu_model
-from tests.file_view.system_stand_ins import require_programs, write_files
+from tests.file_view.system_stand_ins import write_files
 from tests.file_view.user_hosts import desk_of
+from tests.portability import require_programs
 
 long = pytest.mark.long
 AWAY = "meshwit exec --requires 'not home'"

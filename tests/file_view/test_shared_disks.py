@@ -11,8 +11,9 @@ import subprocess
 
 import pytest
 
-from tests.file_view.system_stand_ins import require_programs, write_files
+from tests.file_view.system_stand_ins import write_files
 from tests.file_view.user_hosts import desk_of
+from tests.portability import require_programs
 
 long = pytest.mark.long
 SFTP_SERVER = "/usr/lib/openssh/sftp-server"

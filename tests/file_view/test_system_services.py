@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.file_view.system_stand_ins import add_system_files, require_programs, run_service, write_files
+from tests.file_view.system_stand_ins import add_system_files, run_service, write_files
 from tests.file_view.user_hosts import desk_of
 from tests.jobs.laptop_mesh import OPTIONS, LaptopMesh
+from tests.portability import require_programs
 
 long = pytest.mark.long
 SOCKETS = "run/nvidia-persistenced/socket", "run/nvidia-fabricmanager/socket", "tmp/nvidia-mps/control"

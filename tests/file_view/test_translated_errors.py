@@ -9,8 +9,8 @@ import pytest
 from meshwit.programs.error_messages import find_refusal
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.write_fence import find_denied_path
-from tests.file_view.system_stand_ins import require_programs
 from tests.file_view.user_hosts import desk_of
+from tests.portability import require_programs
 
 pytestmark = pytest.mark.skipif(
     not os.path.exists("/usr/share/locale/de/LC_MESSAGES/libc.mo"), reason="libc-l10n is not installed"
