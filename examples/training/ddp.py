@@ -4,6 +4,7 @@ import os
 import sys
 
 import torch
+import torch.distributed.nn  # if first imported after the group is created, it holds the group forever
 from torch import distributed, nn
 
 steps = int(sys.argv[1]) if len(sys.argv) > 1 else 200
@@ -28,4 +29,6 @@ for step in range(done + 1, steps + 1):
         os.replace("checkpoint.new", "checkpoint.pt")
         print(f"step {step} with {size} processes: loss {loss.item():.5f}")
 distributed.barrier()
+# The group's threads end with its last reference. If they outlive the script, they can abort Python's exit.
+del model
 distributed.destroy_process_group()

@@ -12,6 +12,7 @@ from meshwit.peer.control.views import PeerView
 from tests.accounts import with_copies, with_view_and_copies
 from tests.mesh.devices import ROOT, wait_for
 from tests.netlab import require_netlab
+from tests.patience import PATIENCE_S
 from tests.programs.hosts import Shell, own_devices
 
 pytestmark = pytest.mark.long
@@ -56,11 +57,23 @@ def test_group_restarts_from_checkpoint_after_device_loss(tmp_path):
         assert shell.files()["model"] == b"done" and "half" not in shell.files()
 
 
+TORCHRUN = "GLOO_SOCKET_IFNAME=lo python -m torch.distributed.run --nproc-per-node 2 --master-port 29500"
+NO_THREAD_REMAINS = f"""
+import time
+limit = time.monotonic() + {PATIENCE_S}
+while len(threads := os.listdir("/proc/self/task")) > 1:  # Linux still lists a thread for a moment after it was joined
+    assert time.monotonic() < limit, threads
+    time.sleep(0.1)
+"""
+
+
 @pytest.mark.only_in("torch")
 @needs("torch")
 def test_a_torchrun_script_reaches_the_same_weights(elsewhere):
     shutil.copy(EXAMPLES / "ddp.py", elsewhere.folder)
-    elsewhere("GLOO_SOCKET_IFNAME=lo python -m torch.distributed.run --nproc-per-node 2 --master-port 29500 ddp.py")
+    # A thread of PyTorch that outlives the example would abort it only now and then, so look for the thread itself.
+    (elsewhere.folder / "checked.py").write_text((EXAMPLES / "ddp.py").read_text() + NO_THREAD_REMAINS)
+    elsewhere(f"{TORCHRUN} checked.py")
     done = elsewhere("mv checkpoint.pt by-hand; meshwit train --cores 1 ddp.py && cmp checkpoint.pt by-hand")
     assert "1 on d0, 1 on d1" in done.stderr and "step 200 with 2 processes" in done.stdout
 
