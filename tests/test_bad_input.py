@@ -17,9 +17,9 @@ from meshwit.client.session import load_program
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 from tests.mischief import Mischief
+from tests.patience import PATIENCE_S
 from tests.portability import IS_WINDOWS
 
-PATIENCE_S = 60.0
 REGISTRY = Registry([*installed().controllers.values(), Mischief()])
 
 

@@ -29,8 +29,7 @@ from meshwit.client.executor.executor import import_name
 from meshwit.client.executor.map_read_ahead import AHEAD_MAX
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from tests import importable
-
-PATIENCE_S = 30.0
+from tests.patience import PATIENCE_S
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -18,9 +18,9 @@ import meshwit
 from meshwit import events
 from meshwit.client.mesh import MeshJob
 from meshwit.plugins.discovery import installed
+from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
-PATIENCE_S = 30.0
 SCRIPT = """
 Job:Shout(StringCollection:words)
 {

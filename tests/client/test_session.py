@@ -26,10 +26,8 @@ from meshwit.client import session as client
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 from tests.mischief import Mischief
+from tests.patience import PATIENCE_S
 from tests.portability import needs_trio
-
-PATIENCE_S = 30.0
-"""How long a test waits for what must happen; it goes on as soon as it has."""
 
 SUM = """
 Job:Sum(IntCollection:numbers, Int:start = 0)

@@ -26,10 +26,9 @@ from meshwit.bench.scores import Measured
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
+from tests.patience import PATIENCE_S
 
 ROOT = Path(__file__).parents[2]
-PATIENCE_S = 60.0
-"""For what takes a second on a free machine."""
 WORKER_S = 10.0
 """Between two deaths of worker processes of one peer: of three that die one after another while they start a peer
 says that they do not start, and its tasks fail."""

@@ -45,8 +45,8 @@ from meshwit.peer.trust.join_effects import Effect, Joined, JoinRefused
 from meshwit.peer.trust.joiner import Joiner
 from meshwit.peer.trust.keys import DeviceKey, verify
 from meshwit.peer.trust.membership import MeshSecret
+from tests.patience import PATIENCE_S
 
-PATIENCE_S = 30.0
 HOST = "127.0.0.1"
 ELSEWHERE = "127.0.0.2"
 """From there an attacker comes, where what matters is how many connections one host may have."""

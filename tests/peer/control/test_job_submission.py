@@ -18,8 +18,8 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.job_messages import Submit
 from meshwit.plugins.discovery import installed
 from tests.fake_jobs import FakeJob, FakeJobs, ServedJobs
+from tests.patience import PATIENCE_S
 
-PATIENCE_S = 20.0
 DONE = Outcome(JobState.COMPLETED, {"n": 3, "m": 4}, [3], [])
 
 

@@ -15,10 +15,10 @@ import trio
 import meshwit
 from meshwit.client import session
 from meshwit.plugins.discovery import installed
+from tests.patience import PATIENCE_S
 from tests.portability import needs_trio
 from tests.served_engine import ServedEngine
 
-PATIENCE_S = 30.0
 DOUBLED = "Job:Main(IntCollection:xs) { IntCollection:ys = Grid.ForEach(x in xs) => Int(2 * x); Return(ys); }"
 ENDLESS = "Job:Main() { Pause(600000); }"
 

@@ -23,9 +23,9 @@ from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 from tests import importable
 from tests.mischief import Mischief
+from tests.patience import PATIENCE_S
 from tests.served_engine import ServedEngine
 
-PATIENCE_S = 30.0
 REGISTRY = Registry([*installed().controllers.values(), Mischief()])
 CODEC = REGISTRY.codec()
 

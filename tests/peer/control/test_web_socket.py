@@ -12,8 +12,7 @@ from websockets.sync.server import ServerConnection, serve
 
 from meshwit.client.connection import web_socket
 from meshwit.client.connection.web_socket import ClosedError, NotOpenedError, WebSocket
-
-PATIENCE_S = 30
+from tests.patience import PATIENCE_S
 
 
 @contextmanager

@@ -32,7 +32,7 @@ from meshwit.peer.mesh.lan.sightings import (
     read_sighting,
 )
 from tests.netlab import Host, Netlab, command, require_netlab
-from tests.patience import advance_clock, run_steadily
+from tests.patience import PATIENCE_S, advance_clock, run_steadily
 
 pytestmark = pytest.mark.also_in("lowest")
 
@@ -41,8 +41,6 @@ HASH = mesh_hash(MESH)
 INSTANCE = "0123456789abcdef" * 2
 NAME = f"{INSTANCE}.{SERVICE}"
 FIELDS = {b"m": HASH.encode()}
-PATIENCE_S = 60.0
-"""Limit for a peer process without output; then it is ended, and the test fails."""
 
 
 def sighting(number: int = 0, *hosts: str, port: int = 7723) -> Sighting:

@@ -12,7 +12,8 @@ from meshwit.outcome import JobState
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.remote import server
 from meshwit.peer.protocol.remote_jobs import EVENTS_MAX, JobEvents, JobOutcome, WatchJob
-from tests.peer.worker.small_engines import PATIENCE_S, WatchedJob, small_mesh, until
+from tests.patience import PATIENCE_S
+from tests.peer.worker.small_engines import WatchedJob, small_mesh, until
 
 TALKS = """
 Job:Main(String:folder, String:gate, Int:count, String:text)

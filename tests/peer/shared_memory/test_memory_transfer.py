@@ -20,11 +20,11 @@ from meshwit.peer.exec.shared_memory import SegmentError
 from meshwit.peer.transport.shared_memory import shared_folder
 from meshwit.peer.transport.shared_memory.memory_transfer import VARIABLE, MemoryTransfer, MemoryTransferSettings
 from meshwit.peer.transport.shared_memory.messages import MemoryFreed, MemoryOffer, MemoryProof, decode, encode, proof
+from tests.patience import PATIENCE_S
 from tests.portability import needs_posix
 
 ROOT = Path(__file__).parents[3]
 MIB = 1 << 20
-PATIENCE_S = 30.0
 SMALL = MemoryTransferSettings(out_count_max=4, held_count_max=2)
 CHILD = """
 import asyncio, sys, time

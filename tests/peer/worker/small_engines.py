@@ -26,9 +26,9 @@ from meshwit.peer.protocol.tasks import JobMessage
 from meshwit.peer.transport.frames import Channel
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
+from tests.patience import PATIENCE_S
 from tests.peer.worker.lab import Lab
 
-PATIENCE_S = 30.0
 QUEUED_BYTES_MAX = 1024 * 1024
 """Small, so that large messages meet a full queue."""
 

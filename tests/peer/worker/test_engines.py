@@ -23,7 +23,8 @@ from meshwit.peer.protocol.tasks import (
 )
 from meshwit.peer.sched.rate_model import RatePrior
 from meshwit.version import JOB_PROTOCOL
-from tests.peer.worker.small_engines import PATIENCE_S, Stage, Stranger, WatchedJob, small_mesh, until
+from tests.patience import PATIENCE_S
+from tests.peer.worker.small_engines import Stage, Stranger, WatchedJob, small_mesh, until
 from tests.portability import IS_WINDOWS
 
 pytestmark = pytest.mark.usefixtures("no_leaks")
