@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import datetime
 import difflib
-import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +14,7 @@ from meshwit.files.media_types import media_type_of
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Offer
 from meshwit.lang.types import CollectionType, ScriptType
+from meshwit.lang.value_conversion import convert_scalar, find_wire_type, is_instance, is_nan, is_pandas, list_items
 from meshwit.moved_modules import use_released_name
 
 
@@ -81,7 +81,7 @@ def _list_parameters(job: ir.CheckedJob) -> str:
 
 
 def _to_builtin(value: Any, *, is_table: bool) -> Any:
-    """Convert numpy or pandas numbers, strings and dates to Python types, even in lists and rows. Imports neither.
+    """Convert numpy or pandas numbers, strings and dates to Python types, even in lists and rows.
 
     In a table, `nan` is pandas' missing value and becomes None.
     """
@@ -90,50 +90,26 @@ def _to_builtin(value: Any, *, is_table: bool) -> Any:
         return kind(_to_builtin(one, is_table=is_table) for one in value)
     if kind is dict:
         return {name: _to_builtin(one, is_table=is_table) for name, one in value.items()}
-    if kind is datetime.date and is_table:  # a date means midnight
-        return datetime.datetime(value.year, value.month, value.day)
-    origin = kind.__module__.partition(".")[0]
-    if origin == "pandas" and kind.__name__ in ("Timestamp", "NaTType", "NAType"):
-        return value.to_pydatetime() if kind.__name__ == "Timestamp" else None
-    if origin == "pandas" and kind.__name__ in ("Period", "Interval"):
-        return str(value)
-    if origin == "pandas" and kind.__name__ == "Timedelta":
-        return value.to_pytimedelta()
-    if origin == "numpy" and getattr(value, "ndim", 1) == 0:
-        value = _to_microseconds(value).item()
-    return None if is_table and isinstance(value, float) and math.isnan(value) else value
-
-
-def _to_microseconds(value: Any) -> Any:
-    """Reduce numpy dates and time spans to Python's precision; finer ones would convert to numbers."""
-    return value.astype(f"{value.dtype.kind}8[us]") if value.dtype.kind in "Mm" else value
-
-
-def _rows_of(frame: Any) -> Any:
-    """A DataFrame's rows; the index becomes a column if it is named or not just row numbers."""
-    if any(frame.index.names) or frame.index.dtype.kind not in "iu":
-        frame = frame.reset_index(allow_duplicates=True)
-    names = [*map(str, frame.columns)]
-    if frame.columns.nlevels > 1 or len({*names}) < len(names):
-        raise ValueError("each column and index of a DataFrame needs one name of its own, of one level")
-    return frame.set_axis(names, axis="columns").to_dict("records")
+    if (kind is datetime.date and not is_table) or find_wire_type(kind):  # a date is also a literal of DateTimeOffset
+        return value
+    value = convert_scalar(value)
+    return None if is_table and is_nan(value) else value
 
 
 def _convert(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     is_list = isinstance(kind, CollectionType) or kind.name == "Array"
-    module, takes_column = type(value).__module__, is_list or kind.name == "Vector"
-    is_masked = module.startswith("numpy.ma")  # its masked values become None
-    if ((module == "numpy" and is_list) or (is_masked and takes_column)) and value.ndim == 1:
-        value = _to_microseconds(value).tolist()
-    elif module.startswith("pandas") and getattr(value, "ndim", 0) == 1 and takes_column:
-        value = value.tolist()
-    elif type(value).__name__ == "DataFrame" and type(value).__module__.startswith("pandas"):
-        value = _rows_of(value) if kind.name == "MapCollection" else value
+    takes_column = is_list or kind.name == "Vector"
+    if is_instance(value, "pandas.DataFrame"):
+        if kind.name != "MapCollection":
+            raise ValueError("a pandas DataFrame needs a parameter of the type MapCollection; else pass a column")
+        value = list_items(value)
+    elif is_pandas(value) or is_instance(value, "numpy.ma.MaskedArray"):  # its masked values become None
+        value = list_items(value) if takes_column and value.ndim == 1 else value
+    elif is_instance(value, "numpy.ndarray") and is_list and value.ndim == 1:
+        value = list_items(value)
     value = _to_builtin(value, is_table=kind.name in _TABLES)
     if value is None:
         return None
-    if type(value).__name__ == "DataFrame":  # as a collection it would be the names of its columns
-        raise ValueError("a pandas DataFrame needs a parameter of the type MapCollection; else pass a column")
     if isinstance(value, Path):
         return kind.coerce(_store_file(value, blobs))
     if (

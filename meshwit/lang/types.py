@@ -17,10 +17,11 @@ import msgspec
 
 from meshwit.codec import WireType
 from meshwit.lang.equality import values_equal
+from meshwit.lang.value_conversion import COLLECTION_ITEMS_MAX as COLLECTION_ITEMS_MAX
+from meshwit.lang.value_conversion import is_missing, list_items
 from meshwit.lang.value_text import TYPES_OF_RECORDS, quote_text
 
 STRING_CHARS_MAX = 256_000_000
-COLLECTION_ITEMS_MAX = 10_000_000
 
 OBJECT = "Object"
 
@@ -165,19 +166,18 @@ class CollectionType(ScriptType):
     def adopt(self, value: object, blobs: Any) -> object:
         if type(value) is list and len(value) <= COLLECTION_ITEMS_MAX and self.element_type.holds_all(value):
             return value.copy()
-        return self._convert_items(value, lambda item: self.element_type.adopt(item, blobs))
+        adopt = self.element_type.adopt
+        return self._convert_items(value, lambda item: None if is_missing(item) else adopt(item, blobs))
 
     def _convert_items(self, value: object, convert: Callable[[object], object]) -> object:
-        if isinstance(value, (str, bytes, dict)) or not isinstance(value, Iterable):
+        if (items := list_items(value)) is None:
             raise ValueError(f"{describe(value)} is not {article(self.name)} {self.name}: an array is needed")
         result: list[object] = []
-        for position, item in enumerate(value):
+        for position, item in enumerate(items):
             try:
                 result.append(None if item is None else convert(item))
             except ValueError as reason:
                 raise ValueError(f"item {position}: {reason}") from None
-            if position >= COLLECTION_ITEMS_MAX:
-                raise ValueError(f"a collection holds at most {COLLECTION_ITEMS_MAX:,} items")
         return result
 
     def equals(self, left: Any, right: Any) -> bool:

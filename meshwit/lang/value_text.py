@@ -35,12 +35,16 @@ class _Entry(NamedTuple):
 
 
 class FormatsValues(Protocol):
-    """The part of a script type that formats its values."""
+    """The part of a script type that formats and converts its values."""
 
     name: str
 
     def text(self, value: Any) -> str:
         """The text of one of its values."""
+        ...
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        """The result of an activity as one of its values."""
         ...
 
 

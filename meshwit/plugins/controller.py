@@ -26,11 +26,15 @@ from meshwit.lang.offer import Activity, Form, Gives, Operator, Parameter, Role,
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import is_installed
 from meshwit.plugins.annotations import Script, Takes, read_annotation
+from meshwit.plugins.argument_copies import copy_for_reading, with_copied_arguments
 from meshwit.plugins.context import Context
 from meshwit.plugins.requires import expressions_of, join_expressions
 from meshwit.requirements.resources import NamedResources, parse_resources
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+OWN = "meshwit.plugins."
+"""Controllers that ship with meshwit. Their results have the declared types, and they never change their arguments."""
 
 
 class Declared(msgspec.Struct, frozen=True):
@@ -44,6 +48,7 @@ class Declared(msgspec.Struct, frozen=True):
     benchmark: Callable[[], Sequence[Any]] | None = None
     clause: bool = False
     prepare: Callable[..., Sequence[Any]] | None = None
+    copy_arguments: bool = True
 
 
 @overload
@@ -80,6 +85,7 @@ def activity(
     gives: Gives | str = "",
     work: Callable[..., float] | None = None,
     benchmark: Callable[[], Sequence[Any]] | None = None,
+    copy_arguments: bool = True,
 ) -> Callable[[F], F]: ...
 def activity(function: Any = None, /, **options: Any) -> Any:
     """Makes a method an activity.
@@ -116,12 +122,13 @@ def activity(function: Any = None, /, **options: Any) -> Any:
             gives: for activities on any collection: `Gives.COLLECTION` if the result has its type, `Gives.ITEM` if it
                 has the type of its items;
             work: takes the arguments, and estimates the work of one call in any unit, to start long calls first;
-            benchmark: gives the arguments of one standard call, to measure a device.
+            benchmark: gives the arguments of one standard call, to measure a device;
+            copy_arguments: False promises that it never changes its arguments, so that calls can share them.
     """
 
     def note(method: F) -> F:
         given = dict(options)
-        keys = "name", "aliases", "operator", "work", "benchmark", "prepare"
+        keys = "name", "aliases", "operator", "work", "benchmark", "prepare", "copy_arguments"
         own = {key: given.pop(key) for key in keys if key in given}
         method.__activity__ = Declared(properties=given, **own)  # type: ignore[attr-defined]
         return method
@@ -266,9 +273,9 @@ def read_controller(
         activities[name] = made
         required.setdefault(name, []).extend((note.properties.get("requires", ""), *expressions_of(method)))
         index = len(made.forms) - 1
-        implementations[name, index] = Implementation(
-            method, context_at, form.returns, note.work, note.benchmark, note.prepare
-        )
+        code = Implementation(method, context_at, form.returns, note.work, note.benchmark, note.prepare)
+        is_trusted = cls.__module__.startswith(OWN) or not note.copy_arguments
+        implementations[name, index] = code if is_trusted else _protect_arguments(code, form)
         aliases.update(dict.fromkeys(note.aliases, name))
         if note.operator:
             left, right = form.parameters[0].type, form.parameters[1].type
@@ -276,6 +283,17 @@ def read_controller(
     of_all = expressions_of(cls)
     found = [_add_requirements(made, required[name], of_all) for name, made in activities.items()]
     return found, implementations, aliases, operators
+
+
+def _protect_arguments(code: Implementation, form: Form) -> Implementation:
+    """The same code, but none of its functions can change a value of the script."""
+    work = code.work
+    return msgspec.structs.replace(
+        code,
+        function=with_copied_arguments(code.function, form.parameters, code.context_at),
+        prepare=code.prepare and with_copied_arguments(code.prepare, form.parameters, context_at=0),
+        work=work and (lambda *values: work(*map(copy_for_reading, values))),
+    )
 
 
 def _check_resources(name: str, properties: dict[str, Any]) -> None:

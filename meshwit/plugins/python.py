@@ -21,6 +21,7 @@ from meshwit.blob import Blob
 from meshwit.codec import Codec, CodecError
 from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
+from meshwit.plugins.argument_copies import copy_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.pycall.pickling.array_buffers import snapshot_buffer
@@ -58,8 +59,7 @@ class Python(Controller):
     ) -> Object:
         """Calls a function of a package that the device allows, `"numpy:hypot"`, with an array of arguments."""
         found = find_function(function, context.functions)
-        if context.for_program:
-            arguments, named = with_own_arrays((arguments, named))
+        arguments, named = (with_own_arrays if context.for_program else copy_value)((arguments, named))
         return found(*(arguments or ()), **(named or {}))
 
     @activity(requires="python.pickle")

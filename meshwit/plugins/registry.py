@@ -14,7 +14,9 @@ from typing import Any, NamedTuple
 from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
+from meshwit.lang.value_conversion import WIRE_TYPES
 from meshwit.plugins.context import InlineContext
+from meshwit.plugins.controller import OWN as OWN
 from meshwit.plugins.controller import Controller, Implementation, read_controller
 from meshwit.plugins.packages import ControllerPackage, installed_packages, package_of
 from meshwit.plugins.programs.locations import command_of
@@ -22,9 +24,6 @@ from meshwit.plugins.requires import programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
 from meshwit.requirements.installed_programs import PROGRAM
 from meshwit.version import JOB_PROTOCOL
-
-OWN = "meshwit.plugins."
-"""Controllers that ship with meshwit. Tests ensure that their results have the declared types."""
 
 
 class ControllerClash(Exception):  # noqa: N818 - the name says it
@@ -94,6 +93,10 @@ class Registry:
         self.offer = Offer(
             types, activities, operators, functions, aliases, (each.script_hints for each in self.controllers.values())
         )
+        WIRE_TYPES.update({wire.python_type: wire for wire in self.wire_types()})
+        for kind in types:
+            if isinstance(kind, StructType):
+                kind.learn_field_types(self.offer.types)
         if packages is None:  # discovery names the packages, so the caller has chosen these controllers
             self.offer.controllers = dict(self.controllers)
 
@@ -103,7 +106,8 @@ class Registry:
         Other results are checked where they are computed.
         """
         function, at, context = code.function, code.context_at, InlineContext()
-        returns = None if self.owners.get(name, OWN).startswith(OWN) else code.returns
+        is_constructor = isinstance(function, type)  # the script has converted the fields of its record
+        returns = None if is_constructor or self.owners.get(name, OWN).startswith(OWN) else code.returns
         if returns is None and at is None:
             return function
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import inspect
 import operator
+from collections.abc import Mapping
 from typing import Any, get_args, get_type_hints
 
 import msgspec
@@ -22,6 +23,7 @@ import msgspec
 from meshwit.codec import CodecError, WireType
 from meshwit.lang.offer import Activity, Form, Parameter
 from meshwit.lang.types import Member, ScriptType
+from meshwit.lang.value_conversion import convert_value
 from meshwit.lang.value_text import TYPES_OF_RECORDS, quote_text
 from meshwit.plugins.annotations import Script, read_annotation
 
@@ -58,12 +60,41 @@ class StructType(ScriptType):
         }
         self._by_name = {_normalize_name(field): field for field in self._fields}
         self._records = {field: record for field in self._fields if (record := _record_in(hints[field])) is not None}
+        self._field_types: dict[str, ScriptType] = {}
         TYPES_OF_RECORDS[python_type] = self
         self.wire = WireType(name, python_type, self._encode, self._decode)
 
     def holds(self, value: object) -> bool:
         """True if the value is an instance of the struct."""
         return isinstance(value, self.python_type)
+
+    def learn_field_types(self, types: Mapping[str, ScriptType]) -> None:
+        """Look up the script types of the fields, which only a registry knows."""
+        for field in self._fields:
+            if (kind := types.get(self.members[member_name(field)].type)) is not None:
+                self._field_types[field] = kind
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        """Convert each field as the result of an activity. Raises ValueError."""
+        value = self.coerce(value)
+        kind = TYPES_OF_RECORDS.get(type(value))
+        if kind is not self and isinstance(kind, StructType):  # a subclass that is a script type itself
+            return kind.adopt(value, blobs)
+        refusals: list[str] = []
+        fields = [self._adopt_field(field, getattr(value, field), blobs, refusals) for field in self._fields]
+        try:
+            return self._decode(fields)
+        except msgspec.ValidationError as reason:
+            raise ValueError("; ".join(refusals) or str(reason)) from None
+
+    def _adopt_field(self, field: str, value: object, blobs: Any, refusals: list[str]) -> object:
+        """The annotation has the last word, since it may allow more than its script type: `int` has no limits."""
+        if value is not None and field in self._field_types:
+            try:
+                return self._field_types[field].adopt(value, blobs)
+            except ValueError as reason:
+                refusals.append(f"field `{field}`: {reason}")
+        return convert_value(value, blobs)
 
     def literal(self, value: object) -> object:
         """Also accepts a dict keyed by field or member name, as in JSON parameters. Raises ValueError."""

@@ -269,6 +269,14 @@ class OperatingSystem(ABC):
     def map_memory(self, size: int) -> mmap.mmap:
         """Allocate private pages for a large buffer. Raises OSError."""
 
+    def count_page_faults(self) -> int:
+        """The page faults of all threads of this process so far; always 0 if they are unknown."""
+        return 0
+
+    def may_have_written(self, address: int, size: int) -> bool:
+        """False if this part of a copy-on-write mapping is known to have only the pages of its file."""
+        return True
+
     def use_one_arena(self) -> None:
         """Make all threads share one heap of the C library. Call it before threads start."""
 

@@ -25,9 +25,10 @@ if TYPE_CHECKING:
     import ctypes
     import fcntl
     import mmap
+    import resource
     import socket
 else:
-    ctypes, fcntl, mmap, socket = map(lazy_module, ("ctypes", "fcntl", "mmap", "socket"))
+    ctypes, fcntl, mmap, resource, socket = map(lazy_module, ("ctypes", "fcntl", "mmap", "resource", "socket"))
 
 _desktop = lazy_module("meshwit.system.linux_desktop")
 _disk_limits = lazy_module("meshwit.system.linux_disk_limits")
@@ -45,6 +46,10 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "afs", "ceph", "lustre", "gpfs", "beegfs", "panfs", "glusterfs", "sshfs"}
 )
 _M_ARENA_MAX: Final = -8
+_PAGE_ENTRY_BYTES: Final = 8
+_UNWRITTEN_PAGE: Final = bytes((*range(0x20), *range(0xA0, 0xC0)))
+"""The highest byte of an entry of `pagemap`, whose three highest bits mean present, swapped, and part of a file. A page
+that was not written is absent, or present as part of its file."""
 
 
 @cache
@@ -143,6 +148,21 @@ class Linux(posix.Posix):
         with contextlib.suppress(OSError, AttributeError):
             block.madvise(mmap.MADV_HUGEPAGE)
         return block
+
+    def count_page_faults(self) -> int:
+        usage = resource.getrusage(resource.RUSAGE_SELF)
+        return usage.ru_minflt + usage.ru_majflt
+
+    def may_have_written(self, address: int, size: int) -> bool:
+        first, last = address // mmap.PAGESIZE, (address + size - 1) // mmap.PAGESIZE
+        length = (last - first + 1) * _PAGE_ENTRY_BYTES
+        try:
+            with open("/proc/self/pagemap", "rb", buffering=0) as file:
+                entries = os.pread(file.fileno(), length, first * _PAGE_ENTRY_BYTES)
+        except OSError:
+            return True
+        highest = entries[_PAGE_ENTRY_BYTES - 1 if sys.byteorder == "little" else 0 :: _PAGE_ENTRY_BYTES]
+        return len(entries) < length or bool(highest.translate(None, _UNWRITTEN_PAGE))
 
     def use_one_arena(self) -> None:
         with contextlib.suppress(OSError, AttributeError):

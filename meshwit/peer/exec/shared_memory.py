@@ -242,6 +242,12 @@ class Segments:
         mapping = private_mappings.map_file(self._files.directory / ref.name, owner=owner, lease=exporter)
         return None if mapping is None else memoryview(mapping)[ref.offset : ref.offset + ref.size]
 
+    def locate(self, buffer: memoryview) -> tuple[Path, int] | None:
+        """The file of a buffer that is in a segment, and its offset there."""
+        with self._lock:
+            found = self._find_lease(buffer)
+        return None if found is None else (self._files.directory / found[0].name, found[0].offset)
+
     @property
     def held(self) -> tuple[int, int]:
         """Number of views, and their bytes."""

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.lang.types import describe
+from meshwit.lang.value_conversion import convert_scalar
 from meshwit.lazy import lazy_module
 from meshwit.plugins.matrices.convert import as_sparse_vector, as_vector
 from meshwit.plugins.matrices.sparse import SparseMatrix, check_dense_size, index_type
-from meshwit.plugins.variables.numbers import plain_number
 
 if TYPE_CHECKING:
     import numpy as np
@@ -74,7 +74,7 @@ def _is_form(item: Any, sizes: set[int]) -> bool:
 
 
 def _index(value: Any, count: int, what: str, position: int) -> int:
-    plain = plain_number(value)
+    plain = convert_scalar(value)
     if type(plain) is not int:
         raise ValueError(f"item {position}: the {what} is {describe(plain)}, it must be a whole number")
     if not 0 <= plain < count:

@@ -36,9 +36,10 @@ if TYPE_CHECKING:
     Floats: TypeAlias = NDArray[np.float64]
 else:
     np = lazy_module("numpy")
+    Floats = Any  # the fields of records are evaluated, in their own modules
 
-Vector = Annotated["Floats", Script("Vector")]
-Matrix = Annotated["Floats", Script("Matrix")]
+Vector = Annotated[Floats, Script("Vector")]
+Matrix = Annotated[Floats, Script("Matrix")]
 VectorSparse = Annotated[SparseVector, Script("VectorSparse")]
 MatrixSparse = Annotated[SparseMatrix, Script("MatrixSparse")]
 

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.lang.types import describe
+from meshwit.lang.value_conversion import convert_scalar
 from meshwit.lazy import lazy_module
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
-from meshwit.plugins.variables.numbers import plain_number
 
 if TYPE_CHECKING:
     import numpy as np
@@ -80,7 +80,7 @@ def floats_of(array: Any) -> Floats:
 
 
 def _number(item: object, at: int) -> float:
-    plain = plain_number(item)
+    plain = convert_scalar(item)
     if isinstance(plain, (int, float)) and not isinstance(plain, bool):
         try:
             return float(plain)

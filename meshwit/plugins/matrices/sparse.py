@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 else:
     np = lazy_module("numpy")
     sp = lazy_module("scipy.sparse")
+    Floats = Indices = Any  # msgspec evaluates the annotations of a class that a record holds
 
 DENSE_VALUES_MAX = 2**30
 """Maximum number of values in a dense matrix built from a smaller input: 8 GiB."""

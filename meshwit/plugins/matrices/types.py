@@ -12,6 +12,7 @@ from typing import Any
 from meshwit.codec import WireType
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import Member, ScriptType
+from meshwit.lang.value_conversion import detach_array, is_instance, is_pandas, list_items
 from meshwit.lang.value_text import format_float
 from meshwit.plugins.matrices import arithmetic, convert
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
@@ -27,6 +28,14 @@ class _Numeric(ScriptType):
 
     def coerce(self, value: object) -> object:
         return value if self.holds(value) else type(self).convert_from(value)
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        if is_pandas(value):
+            value = value.to_numpy()  # type: ignore[attr-defined]
+        if is_instance(value, "numpy.ma.MaskedArray") or not is_instance(value, "numpy.ndarray"):
+            items = None if convert.is_scipy(value) else list_items(value)
+            return self.coerce(value if items is None else items)
+        return self.coerce(detach_array(value))
 
     def equals(self, left: Any, right: Any) -> bool:
         return arithmetic.equal(left, right)

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import chain
 from typing import Any
 
 from meshwit.lang.map_key_matching import known_name
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, Member, ScriptType, describe
-from meshwit.lang.value_files import are_plain
+from meshwit.lang.value_conversion import are_plain_maps, convert_value, find_entries
 from meshwit.lang.value_text import text_of
-from meshwit.plugins.variables.numbers import plain_number
 
 _SHOWN_MAX = 20
 
@@ -28,11 +26,7 @@ class MapType(ScriptType):
         return type(value) is dict and all(type(key) is str for key in value)
 
     def holds_all(self, values: list[Any]) -> bool:
-        return (
-            set(map(type, values)) == {dict}
-            and set(map(type, chain.from_iterable(values))) <= {str}
-            and are_plain(chain.from_iterable(map(dict.values, values)))
-        )
+        return set(map(type, values)) == {dict} and are_plain_maps(values)
 
     def coerce(self, value: object) -> object:
         if type(value) is dict and not self.holds(value):
@@ -41,7 +35,8 @@ class MapType(ScriptType):
         return super().coerce(value)
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return {key: plain_number(each) for key, each in value.items()} if self.holds(value) else self.coerce(value)  # type: ignore[attr-defined]
+        entries = find_entries(value)
+        return self.coerce(value if entries is None else convert_value(dict(entries), blobs))
 
     def member(self, name: str) -> Member | None:
         """The value under that name: `frame_rate` also as `FrameRate`."""

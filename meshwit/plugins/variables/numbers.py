@@ -16,18 +16,12 @@ from typing import Any, Final
 
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import ScriptType, article, describe
+from meshwit.lang.value_conversion import convert_scalar
 from meshwit.lang.value_text import format_float
 
 DECIMAL_MAX = decimal.Decimal(2**96 - 1)
 _WITH_COMMA = re.compile(r"\s*-?\d+,\d+\s*")
 _DECIMAL = decimal.Context(prec=28)
-
-
-def plain_number(value: object) -> object:
-    """The Python number for a numpy scalar; any other value unchanged."""
-    if type(value).__module__ == "numpy" and getattr(value, "ndim", None) == 0:
-        return value.item()  # type: ignore[attr-defined]
-    return value
 
 
 def _digits(value: Any) -> Any:
@@ -75,7 +69,7 @@ class IntegerType(ScriptType):
     def adopt(self, value: object, blobs: Any) -> object:
         if type(value) is int and self.low <= value <= self.high:
             return value
-        return self.coerce(plain_number(value))
+        return self.coerce(convert_scalar(value))
 
     def explicit(self, value: object) -> int:
         """The result of `Int(x)`: fractions are cut toward zero, text is parsed."""
@@ -105,6 +99,9 @@ class FloatingType(ScriptType):
     def holds(self, value: object) -> bool:
         return type(value) is float
 
+    def holds_all(self, values: list[Any]) -> bool:
+        return self.bits == 64 and {float}.issuperset(map(type, values))
+
     def coerce(self, value: object) -> object:
         if type(value) is float:
             return self.rounded(value)
@@ -128,7 +125,7 @@ class FloatingType(ScriptType):
         return self.coerce(value)
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return self.coerce(plain_number(value))
+        return self.coerce(convert_scalar(value))
 
     def rounded(self, value: float) -> float:
         """The nearest number of the type. Raises ValueError outside of its range."""
@@ -182,6 +179,9 @@ class DecimalType(ScriptType):
 
     def literal(self, value: object) -> object:
         return self.bounded(decimal.Decimal(repr(value))) if type(value) is float else self.coerce(value)
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        return self.coerce(convert_scalar(value))
 
     def bounded(self, value: decimal.Decimal) -> decimal.Decimal:
         """The value, if it is within range. Raises ValueError."""

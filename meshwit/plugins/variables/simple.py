@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 import re
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import chain
 from typing import Any
 
@@ -15,10 +15,11 @@ from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, Member, ScriptType, article, describe
+from meshwit.lang.value_conversion import convert_scalar, convert_value, list_items
 from meshwit.lang.value_files import are_plain
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.variables.maps import MapType, merge_maps, named_value
-from meshwit.plugins.variables.numbers import comparisons, plain_number
+from meshwit.plugins.variables.numbers import comparisons
 
 
 class BoolType(ScriptType):
@@ -32,7 +33,7 @@ class BoolType(ScriptType):
         return isinstance(value, bool)
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return self.coerce(plain_number(value))
+        return self.coerce(convert_scalar(value))
 
     def text(self, value: Any) -> str:
         return text_of(value)
@@ -54,6 +55,9 @@ class StringType(ScriptType):
             check_length(len(value))
         return super().coerce(value)
 
+    def adopt(self, value: object, blobs: Any) -> object:
+        return self.coerce(convert_scalar(value))
+
 
 class GuidType(ScriptType):
     """A 128-bit identifier."""
@@ -63,6 +67,9 @@ class GuidType(ScriptType):
 
     def holds(self, value: object) -> bool:
         return isinstance(value, uuid.UUID)
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        return self.coerce(convert_scalar(value))
 
     def literal(self, value: object) -> object:
         if not isinstance(value, str):
@@ -122,10 +129,14 @@ class ObjectType(ScriptType):
         return True
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return plain_number(value)
+        return convert_value(value, blobs)
 
     def text(self, value: Any) -> str:
         return text_of(value)
+
+    def item(self, value: Any, index: Any) -> object:
+        """Converts it, since the value may be a numpy array that is neither a Vector nor a Matrix."""
+        return convert_scalar(value[index])
 
     def member(self, name: str) -> Member | None:
         """The value under that name in a map."""
@@ -156,7 +167,8 @@ class TupleType(ScriptType):
         return self.coerce(value)
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return tuple(plain_number(item) for item in value) if isinstance(value, (tuple, list)) else self.coerce(value)
+        items = list_items(value)
+        return self.coerce(value) if items is None else tuple(convert_value(items, blobs))
 
     def member(self, name: str) -> Member | None:
         found = _ITEM.fullmatch(name)
@@ -189,15 +201,12 @@ class ArrayType(ScriptType):
         return type(value) is list
 
     def literal(self, value: object) -> object:
-        return self.adopt(value, None)
+        items = list_items(value)
+        return self.coerce(value) if items is None else items
 
     def adopt(self, value: object, blobs: Any) -> object:
-        if isinstance(value, (str, bytes, dict)) or not isinstance(value, Iterable):
-            return self.coerce(value)
-        result = [plain_number(item) for item in value]
-        if len(result) > COLLECTION_ITEMS_MAX:
-            raise ValueError(f"an array holds at most {COLLECTION_ITEMS_MAX:,} items")
-        return result
+        items = list_items(value)
+        return self.coerce(value) if items is None else convert_value(items, blobs)
 
     def text(self, value: Any) -> str:
         return text_of(value)

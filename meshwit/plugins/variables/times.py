@@ -16,6 +16,7 @@ from typing import Any
 from meshwit.lang.offer import Operator
 from meshwit.lang.time_parsing import parse_span
 from meshwit.lang.types import Member, ScriptType
+from meshwit.lang.value_conversion import convert_scalar
 from meshwit.lang.value_text import format_timespan
 from meshwit.plugins.variables.numbers import comparisons
 
@@ -91,6 +92,9 @@ class DateTimeType(ScriptType):
             value = value.isoformat()
         return parse_date(value, offset=self.offset) if isinstance(value, str) else self.coerce(value)
 
+    def adopt(self, value: object, blobs: Any) -> object:
+        return self.coerce(convert_scalar(value))
+
     def text(self, value: Any) -> str:
         return str(value.isoformat(sep=" "))
 
@@ -114,6 +118,9 @@ class TimeSpanType(ScriptType):
 
     def literal(self, value: object) -> object:
         return parse_span(value) if isinstance(value, str) else self.coerce(value)
+
+    def adopt(self, value: object, blobs: Any) -> object:
+        return self.coerce(convert_scalar(value))
 
     def text(self, value: Any) -> str:
         return format_timespan(value)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sys
 import weakref
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from meshwit.lazy import lazy_module
@@ -27,6 +28,7 @@ class SharedMemory(Protocol):
 
     def spare_room(self, size: int) -> memoryview | None: ...
     def map_privately(self, buffer: memoryview) -> memoryview | None: ...
+    def locate(self, buffer: memoryview) -> tuple[Path, int] | None: ...
 
 
 _memories: Final[list[weakref.ref[SharedMemory]]] = []
@@ -63,6 +65,11 @@ def make_writable(received: Any) -> bytearray | memoryview:
         if (mapped := memory.map_privately(buffer)) is not None:
             return mapped
     return np.frombuffer(buffer, np.uint8).copy().data  # numpy asks for huge pages, which fill faster
+
+
+def locate_buffer(buffer: memoryview) -> tuple[Path, int] | None:
+    """The file in shared memory that holds a received buffer for as long as that exists, and the offset in it."""
+    return next(filter(None, (memory.locate(buffer) for memory in _list_memories())), None)
 
 
 def _list_memories() -> list[SharedMemory]:

@@ -1,0 +1,254 @@
+"""Converts the values of Python programs to those of scripts: results of activities, and parameters of jobs.
+
+numpy and pandas are recognized without importing them, since a value of theirs implies that they are loaded. Whatever
+has no counterpart stays as it is, so that the declared type or the codec can refuse it by name.
+"""
+
+from __future__ import annotations
+
+import datetime
+import math
+import sys
+import uuid
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
+from contextlib import suppress
+from decimal import Decimal
+from itertools import chain, islice
+from typing import Any, Final
+
+from meshwit.blob import Blob
+from meshwit.codec import DEPTH_MAX, ITEMS_MAX, WireType
+from meshwit.lang.value_files import SCALAR_TYPES, are_plain
+from meshwit.lang.value_text import TYPES_OF_RECORDS
+from meshwit.model.activity_warnings import warn
+
+COLLECTION_ITEMS_MAX: Final = 10_000_000
+
+WIRE_TYPES: Final[dict[type, WireType]] = {}
+"""The encodings that the controllers of this process declare. Their classes are script values as they are."""
+
+_COPIED_BYTES_MAX: Final = 1024 * 1024
+"""Smaller arrays are copied, since an activity may fill the same one in its next call, before this result is sent."""
+_BASES: Final[dict[type, Callable[[Any], object]]] = {
+    str: str.__str__,
+    int: int.__int__,
+    float: float.__float__,
+    bytes: bytes,
+    bytearray: bytes,
+    Decimal: Decimal,
+    uuid.UUID: lambda value: uuid.UUID(bytes=value.bytes),
+    datetime.datetime: lambda value: datetime.datetime.combine(value.date(), value.timetz()),
+    datetime.date: lambda value: datetime.datetime(value.year, value.month, value.day),
+    datetime.timedelta: lambda value: datetime.timedelta(value.days, value.seconds, value.microseconds),
+}
+"""For each class, the function that turns its instances and those of its subclasses into script values."""
+_GAPS: Final = frozenset(("NaTType", "NAType", "MaskedConstant"))
+_UNCHANGED: Final = SCALAR_TYPES | {bytes, memoryview, uuid.UUID, Blob}
+
+
+def find_wire_type(kind: type) -> WireType | None:
+    """Return the encoding that a controller declares for a class or for one of its bases."""
+    return next((WIRE_TYPES[each] for each in kind.__mro__ if each in WIRE_TYPES), None)
+
+
+def is_instance(value: object, name: str) -> bool:
+    """Whether a value belongs to a class such as `pandas.Series`. Imports nothing."""
+    module, _, attribute = name.rpartition(".")
+    return module in sys.modules and isinstance(value, getattr(sys.modules[module], attribute, ()))
+
+
+def convert_scalar(value: Any) -> Any:
+    """Return the script value for a number, string, date or the like; any other value unchanged."""
+    kind = type(value)
+    if kind in _UNCHANGED:
+        return value
+    if is_instance(value, "numpy.generic") or (is_instance(value, "numpy.ndarray") and not value.ndim):
+        return _convert_numpy_scalar(value)
+    if kind.__module__.startswith("pandas"):
+        if is_missing(value):
+            return None
+        if kind.__name__ in ("Period", "Interval"):
+            return str(value)
+        if kind.__name__ in ("Timestamp", "Timedelta") and value.asm8 != value.asm8.astype(_microseconds(value.asm8)):
+            _warn_of_nanoseconds()
+    convert = next((_BASES[each] for each in kind.__mro__ if each in _BASES), None)
+    return value if convert is None else convert(value)
+
+
+def is_missing(value: Any) -> bool:
+    """Whether a value is one with which numpy or pandas marks a gap, other than `nan`, which is a Double."""
+    name = type(value).__name__
+    return name in _GAPS or (name in ("datetime64", "timedelta64") and value.item() is None)
+
+
+def _convert_numpy_scalar(value: Any) -> Any:
+    if is_missing(value := value[()] if is_instance(value, "numpy.ndarray") else value):
+        return None
+    if not is_instance(value, "numpy.generic"):  # the content of an array of objects
+        return convert_scalar(value)
+    if value.dtype.kind in "Mm":
+        exact, value = value, value.astype(_microseconds(value))  # a finer one would become a number
+        if isinstance(value.item(), int):
+            raise ValueError(f"{exact} is beyond the range of dates and time spans")
+        if value != exact:
+            _warn_of_nanoseconds()
+    return plain if type(plain := value.item()) in _UNCHANGED else value
+
+
+def _microseconds(value: Any) -> str:
+    return f"{value.dtype.kind}8[us]"
+
+
+def _warn_of_nanoseconds() -> None:
+    warn("quality-lost", "a date or time span lost its nanoseconds, since scripts count in microseconds")
+
+
+def convert_value(value: Any, blobs: Any = None) -> Any:
+    """Return the script value for a value of unknown type, converted at every depth. Raises ValueError.
+
+    Args:
+        blobs: stores the files in records; see `ScriptType.adopt`.
+    """
+    return value if type(value) in _UNCHANGED else _Conversion(blobs).convert(value, 0)
+
+
+def list_items(value: Any) -> list[Any] | None:
+    """Return the items of a collection, or the rows of a DataFrame, still to be converted. Raises ValueError.
+
+    Returns None for anything else, including strings and maps.
+    """
+    if isinstance(value, (str, bytes, Mapping)) or not isinstance(value, Iterable) or getattr(value, "ndim", 1) == 0:
+        return None
+    items = list(islice(_iterate(value), COLLECTION_ITEMS_MAX + 1))
+    if len(items) > COLLECTION_ITEMS_MAX:
+        raise ValueError(f"a collection holds at most {COLLECTION_ITEMS_MAX:,} items")
+    return items
+
+
+def _iterate(value: Any) -> Any:
+    if type(value) is list:
+        return value
+    if is_instance(value, "pandas.DataFrame"):
+        return _list_rows(value)
+    if is_pandas(value) and value.dtype.kind != "f":
+        return (None if is_nan(item) else item for item in value)
+    if is_instance(value, "numpy.matrix"):  # whose rows are matrices again
+        return value.A
+    if is_instance(value, "numpy.ndarray") and value.ndim == 1:
+        if value.dtype.names:
+            return (dict(zip(value.dtype.names, row, strict=True)) for row in value)
+        return map(convert_scalar, value) if value.dtype.kind in "Mm" else value[: COLLECTION_ITEMS_MAX + 1].tolist()
+    if isinstance(value, (set, frozenset)):  # the order of strings differs from process to process
+        with suppress(TypeError):
+            return sorted(value)
+    return value
+
+
+def _list_rows(frame: Any) -> list[dict[str, Any]]:
+    """A DataFrame's rows, with NULL for missing cells. The index becomes a column, unless it only numbers the rows."""
+    if _has_labels(frame):
+        frame = frame.reset_index(allow_duplicates=True)
+    names = [*map(str, frame.columns)]
+    if frame.columns.nlevels > 1 or len({*names}) < len(names):
+        raise ValueError("each column and index of a DataFrame needs one name of its own, of one level")
+    rows = frame.set_axis(names, axis="columns").to_dict("records")
+    return [{name: None if is_nan(cell) else cell for name, cell in row.items()} for row in rows]
+
+
+def _has_labels(table: Any) -> bool:
+    return any(table.index.names) or table.index.dtype.kind not in "iu"
+
+
+def is_nan(value: object) -> bool:
+    """Whether a value is the `nan` with which pandas marks a missing cell."""
+    return isinstance(value, float) and math.isnan(value)
+
+
+def find_entries(value: Any) -> Iterable[tuple[Any, Any]] | None:
+    """Return the unconverted names and values of a mapping or a Series; None for anything else. Raises ValueError."""
+    if is_instance(value, "pandas.Series"):
+        if not value.index.is_unique:
+            raise ValueError("a pandas Series is a Map only if its index has no name twice")
+    elif not isinstance(value, Mapping):
+        return None
+    entries: Iterable[tuple[Any, Any]] = value.items()
+    return entries
+
+
+def detach_array(array: Any) -> Any:
+    """Return a plain numpy array that the activity which made it is unlikely to write again."""
+    plain = sys.modules["numpy"].asarray(array)
+    return plain.copy(order="K") if plain.flags.writeable and plain.nbytes < _COPIED_BYTES_MAX else plain
+
+
+class _Conversion:
+    """Converts one value."""
+
+    __slots__ = ("_blobs", "_count")
+
+    def __init__(self, blobs: Any) -> None:
+        self._blobs = blobs
+        self._count = 0
+
+    def convert(self, value: Any, depth: int) -> Any:
+        kind = type(value)
+        if kind in _UNCHANGED:
+            return value
+        if kind is list:
+            return self._convert_items(value, depth)
+        if kind is tuple:
+            return tuple(self._convert_items(value, depth))
+        if kind is dict:
+            return self._convert_map(value, depth)
+        if (record := TYPES_OF_RECORDS.get(kind)) is not None:
+            return record.adopt(value, self._blobs)
+        if find_wire_type(kind) is not None:
+            return value
+        if (plain := convert_scalar(value)) is not value:
+            return self.convert(plain, depth + 1) if is_instance(value, "numpy.ndarray") else plain
+        return self._convert_container(value, depth)
+
+    def _convert_container(self, value: Any, depth: int) -> Any:
+        if is_instance(value, "numpy.ndarray"):
+            if value.dtype.kind not in "OVT" and not is_instance(value, "numpy.ma.MaskedArray"):
+                return detach_array(value)
+        elif is_instance(value, "pandas.Series"):
+            if _has_labels(value):
+                is_map = value.index.is_unique and all(isinstance(each, str) for each in value.index)
+                table = value.to_frame("value" if value.name is None else value.name)
+                return self.convert(dict(value.items()) if is_map else table, depth)
+        elif isinstance(value, Mapping):
+            return self._convert_map(dict(value.items()), depth)
+        elif isinstance(value, tuple):
+            return self.convert(tuple(value), depth)
+        elif not isinstance(value, (Sequence, Set, ValuesView, Iterator)) and not is_pandas(value):
+            return value
+        items = list_items(value)
+        return value if items is None else self._convert_items(items, depth)
+
+    def _convert_map(self, value: dict[Any, Any], depth: int) -> dict[Any, Any]:
+        names = value if {str}.issuperset(map(type, value)) else map(convert_scalar, value)
+        return dict(zip(names, self._convert_items(list(value.values()), depth), strict=True))
+
+    def _convert_items(self, items: Sequence[Any], depth: int) -> list[Any]:
+        kinds = set(map(type, items))
+        if kinds <= _UNCHANGED or (kinds == {tuple} and are_plain(chain.from_iterable(items))):
+            return list(items)
+        if kinds == {dict} and are_plain_maps(items):
+            return list(map(dict.copy, items))
+        self._count += 1
+        if depth > DEPTH_MAX or self._count > ITEMS_MAX:
+            raise ValueError(f"the value is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
+        return [self.convert(item, depth + 1) for item in items]
+
+
+def is_pandas(value: object) -> bool:
+    """Whether a value is a DataFrame, or a column of pandas in any of its forms."""
+    names = "pandas.DataFrame", "pandas.Series", "pandas.Index", "pandas.api.extensions.ExtensionArray"
+    return "pandas" in sys.modules and any(is_instance(value, name) for name in names)
+
+
+def are_plain_maps(maps: Sequence[dict[Any, Any]]) -> bool:
+    """Whether all names in these dicts are strings, and all values are scalars."""
+    names = chain.from_iterable(maps)
+    return {str}.issuperset(map(type, names)) and are_plain(chain.from_iterable(map(dict.values, maps)))

@@ -1,0 +1,152 @@
+"""Gives each call of an activity arguments of its own.
+
+A script's values are immutable, so the leader and the tasks of a worker process share them freely. Python's lists,
+dicts and arrays are not, so code that meshwit does not ship gets copies. `plugins.array_copies` makes those of arrays.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import sys
+import uuid
+from collections.abc import Callable, Sequence
+from functools import wraps
+from itertools import chain, repeat
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from meshwit.blob import Blob
+from meshwit.codec import DEPTH_MAX, ITEMS_MAX, ItemStream
+from meshwit.lang.offer import Parameter, Role
+from meshwit.lang.value_conversion import find_wire_type
+from meshwit.lang.value_files import SCALAR_TYPES
+from meshwit.plugins.array_copies import copy_array
+
+_Function: TypeAlias = Callable[..., Any]
+
+_IMMUTABLE: Final = SCALAR_TYPES | {bytes, uuid.UUID, Blob}
+_IMMUTABLE_NAMES: Final = frozenset(
+    {"Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong", "Float", "Double", "Decimal"}
+    | {"Bool", "String", "Guid", "DateTime", "DateTimeOffset", "TimeSpan", "Blob"}
+)
+"""The script types of those classes."""
+
+
+def with_copied_arguments(function: _Function, parameters: Sequence[Parameter], context_at: int | None) -> _Function:
+    """Wrap the function of an activity, unless all its parameters are immutable.
+
+    Args:
+        function: takes one value for each of the `parameters`, and any number for a last one that is a `rest`.
+        context_at: the position at which it also takes a `Context`.
+    """
+    copiers = [_choose_copier(each) for each in parameters]
+    if all(each is _keep for each in copiers):
+        return function
+    rest = repeat(copiers[-1])
+    if context_at is not None:
+        copiers.insert(context_at, _keep)
+
+    @wraps(function)
+    def call(*values: Any, **named: Any) -> Any:
+        return function(*[copier(value) for value, copier in zip(values, chain(copiers, rest), strict=False)], **named)
+
+    return call
+
+
+def _choose_copier(parameter: Parameter) -> _Function:
+    """A declared type spares the look at each item, which takes several times as long as the copy."""
+    if parameter.role is not Role.VALUE:
+        return copy_value
+    if parameter.type in _IMMUTABLE_NAMES:
+        return _keep
+    return _copy_flat_list if parameter.type.removesuffix("Collection") in _IMMUTABLE_NAMES else copy_value
+
+
+def _keep(value: Any) -> Any:
+    return value
+
+
+def _copy_flat_list(value: Any) -> Any:
+    return value.copy() if type(value) is list else copy_value(value)
+
+
+def copy_value(value: Any) -> Any:
+    """Return an equal value that shares nothing mutable with this one, or between its own parts.
+
+    Raises:
+        ValueError: it is too large or too deep to be sent to a worker, too.
+    """
+    return _Copying(copy_array).copy(value, 0)
+
+
+def copy_for_reading(value: Any) -> Any:
+    """As `copy_value`, but arrays become read-only views, which cost nothing."""
+    return _Copying(_view_read_only).copy(value, 0)
+
+
+def _view_read_only(array: Any) -> Any:
+    view = array.view()
+    view.flags.writeable = False
+    return view
+
+
+class _Copying:
+    """Copies one value."""
+
+    __slots__ = ("_copy_array", "_count")
+
+    def __init__(self, copy_array: _Function) -> None:
+        self._copy_array = copy_array
+        self._count = 0
+
+    def copy(self, value: Any, depth: int) -> Any:
+        kind = type(value)
+        if kind in _IMMUTABLE:
+            return value
+        self._count += 1
+        if depth > DEPTH_MAX or self._count > ITEMS_MAX:
+            raise ValueError(f"an argument is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
+        if kind is list:
+            return self._copy_items(value, depth)
+        if kind is tuple:
+            return tuple(self._copy_items(value, depth))
+        if kind is dict:
+            return dict(zip(value, self._copy_items(list(value.values()), depth), strict=True))
+        if kind is getattr(sys.modules.get("numpy"), "ndarray", None):
+            return self._copy_array(value)
+        if kind is ItemStream:
+            return ItemStream(value.items, lambda item: copy_value(value.decode(item)))
+        return self._copy_object(value, depth)
+
+    def _copy_items(self, items: Sequence[Any], depth: int) -> list[Any]:
+        kinds = set(map(type, items))
+        if kinds <= _IMMUTABLE:
+            return list(items)
+        if kinds == {tuple} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(items))):
+            return list(items)
+        if kinds == {dict} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(map(dict.values, items)))):
+            return list(map(dict.copy, items))
+        return [self.copy(item, depth + 1) for item in items]
+
+    def _copy_object(self, value: Any, depth: int) -> Any:
+        """`copy.deepcopy` is the last choice, since it would copy the large arrays in an object."""
+        if isinstance(value, msgspec.Struct):
+            return self._copy_fields(value, value.__struct_fields__, msgspec.structs.force_setattr, depth)
+        if dataclasses.is_dataclass(type(value)) and value.__dataclass_params__.frozen:
+            return self._copy_fields(
+                value, [each.name for each in dataclasses.fields(value)], object.__setattr__, depth
+            )
+        if (wire := find_wire_type(type(value))) is not None:
+            return wire.decode(self.copy(wire.encode(value), depth + 1))
+        try:
+            return copy.deepcopy(value)
+        except TypeError:  # a handle, such as a connection, which only inline activities can pass to each other
+            return value
+
+    def _copy_fields(self, value: Any, names: Sequence[str], assign: _Function, depth: int) -> Any:
+        clone = copy.copy(value)
+        for name in names:
+            assign(clone, name, self.copy(getattr(value, name), depth + 1))
+        return clone
