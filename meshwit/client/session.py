@@ -30,8 +30,10 @@ from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.compiled_script import CompiledScript
+from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.parameter_binding import ParameterError, bind_parameters, named_job
 from meshwit.lang.runtime.item_calls import item_call
+from meshwit.lang.runtime.missing_modules import list_lacking, require_modules
 from meshwit.lazy import lazy_module
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.model.lazy_values import LazyValue, abbreviate, materialize
@@ -67,8 +69,17 @@ def compile(text: str, filename: str = "script.wit", registry: Registry | None =
     """Check a script against the installed controllers, or those of `registry`.
 
     Raises:
-        ScriptError: the script has errors; `.diagnostics` holds all of them.
+        ScriptError: the script has errors; `.diagnostics` holds all of them. It is also an error if neither this
+            device nor the mesh of its running peer has the modules of an activity.
     """
+    program = _compile_text(text, filename, registry)
+    if list_lacking(program) and (errors := job_placement.find_missing_modules(program)):
+        raise ScriptError(errors, text, filename)
+    return program
+
+
+def _compile_text(text: str, filename: str = "script.wit", registry: Registry | None = None) -> CompiledScript:
+    """Compile a script whose modules are looked for when its job starts."""
     return compile_script(text, (registry or installed()).offer, filename)
 
 
@@ -221,8 +232,10 @@ class Session:
 
         Raises:
             ParameterError: a parameter is missing, unknown or wrong, or there is no such job.
+            ScriptError: this device lacks the modules of an activity.
         """
         checked = named_job(program, job)
+        require_modules(program, (), checked.name)
         if self._closed:
             raise RuntimeError("the session is closed")
         peer = self._ready.result()
@@ -353,10 +366,10 @@ def load_program(script: str | Path | CompiledScript, registry: Registry | None 
 
 def _compile(script: str | Path, registry: Registry | None) -> CompiledScript:
     if isinstance(script, str) and ("{" in script or "\n" in script or not _is_path(script)):
-        return compile(script, registry=registry)
+        return _compile_text(script, registry=registry)
     path = Path(script)
     data = path.read_bytes()
-    return compile(io.TextIOWrapper(io.BytesIO(data), json.detect_encoding(data)).read(), str(path), registry)
+    return _compile_text(io.TextIOWrapper(io.BytesIO(data), json.detect_encoding(data)).read(), str(path), registry)
 
 
 def _is_path(text: str) -> bool:

@@ -45,7 +45,7 @@ def _describe_activity(name: str, activity: Activity) -> Iterator[str]:
     if activity.doc:
         yield activity.doc
     if activity.missing:
-        yield f"Cannot run here yet: `{activity.missing}`"
+        yield f"Runs only on devices that have its modules. To install them here: `{activity.missing}`"
 
 
 def _describe_type(kind: ScriptType, offer: Offer) -> Iterator[str]:

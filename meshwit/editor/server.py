@@ -22,10 +22,12 @@ from meshwit.editor.completion import completions, signatures
 from meshwit.editor.hover import describe
 from meshwit.editor.positions import PositionMap
 from meshwit.editor.script_names import Meaning, ScriptNames
-from meshwit.lang.check.checker import find_diagnostics
+from meshwit.lang.check.checker import find_diagnostics, try_compile
 from meshwit.lang.check.scope import Variable
+from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
 from meshwit.lang.offer import Activity
+from meshwit.lang.runtime.missing_modules import find_missing_modules
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.formatter import format_source
 from meshwit.lang.syntax.lexer import NAME, tokenize
@@ -41,11 +43,15 @@ _SEVERITIES = {Severity.ERROR: lsp.DiagnosticSeverity.Error, Severity.WARNING: l
 _UNUSED = {"WIT901", "WIT902", "WIT903"}
 
 
-Explain: TypeAlias = Callable[[list[Diagnostic]], list[Diagnostic]]
+Explain: TypeAlias = Callable[[CompiledScript | None, list[Diagnostic]], list[Diagnostic]]
 
 
-def serve(registry: Registry, requests: BinaryIO, answers: BinaryIO, explain: Explain = list) -> None:
-    """Serve an editor until it exits. `explain` adds slower-to-compute details to errors."""
+def _check_against_device(script: CompiledScript | None, found: list[Diagnostic]) -> list[Diagnostic]:
+    return found if script is None else [*found, *find_missing_modules(script, ())]
+
+
+def serve(registry: Registry, requests: BinaryIO, answers: BinaryIO, explain: Explain = _check_against_device) -> None:
+    """Serve an editor until it exits. `explain` completes the checker's findings, and may be slower."""
     server = LanguageServer("meshwit", __version__, text_document_sync_kind=lsp.TextDocumentSyncKind.Full)
     _RequestHandlers(server, registry, explain)
     server.start_io(requests, answers)
@@ -115,9 +121,9 @@ class _RequestHandlers:
 
     async def _report_errors(self, uri: str, version: int | None) -> None:
         places = self.places(uri)
-        faults = find_diagnostics(places.text, self.offer)
+        script, faults = try_compile(places.text, self.offer)
         self._publish(uri, version, places, faults)
-        explained = await asyncio.to_thread(self.explain, faults)
+        explained = await asyncio.to_thread(self.explain, script, faults)
         if explained != faults and self._is_latest(uri, version):
             self._publish(uri, version, places, explained)
 

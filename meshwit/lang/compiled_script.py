@@ -179,6 +179,8 @@ class StepTask(msgspec.Struct, frozen=True, gc=False):
     """Set if the task uses files and can still run on any device."""
     obstacle: str = ""
     """Why other devices cannot run its items as whole tasks; empty if they can, or if that would gain nothing."""
+    split_from: Expression | None = None
+    """The task that it would be if one device could run it all; see `CallLayout.split_steps`."""
 
 
 class BodyPart(msgspec.Struct, frozen=True, gc=False):
@@ -306,6 +308,22 @@ class CheckedJob(msgspec.Struct, frozen=True):
     span: Span = (0, 0)
 
 
+class CallLayout(msgspec.Struct, frozen=True):
+    """Where a job's calls differ from their usual places, to suit its devices. It changes the job's records.
+
+    Attributes:
+        sent_activities: inline and light activities whose calls are tasks, because a leader lacks their modules.
+        split_steps: the source positions of the Grid steps whose calls are scheduled separately, because no single
+            device can run them all.
+    """
+
+    sent_activities: tuple[str, ...] = ()
+    split_steps: tuple[int, ...] = ()
+
+
+USUAL_LAYOUT = CallLayout()
+
+
 class CompiledScript(msgspec.Struct, frozen=True, dict=True):
     """All jobs of a source text, checked against an offer. The first job is the entry point.
 
@@ -325,6 +343,7 @@ class CompiledScript(msgspec.Struct, frozen=True, dict=True):
     f2d1104 do. It changes the job's records, so it is fixed when the job is submitted."""
     prepared_writes: bool = True
     """False to treat only the items that use an `Activity.prepares_write` that way, as releases up to 2013aef do."""
+    layout: CallLayout = USUAL_LAYOUT
 
     def __reduce__(self) -> tuple[Any, ...]:
         return reduce_script(self.text, self.filename, self.offer.controllers)
@@ -334,6 +353,10 @@ class CompiledScript(msgspec.Struct, frozen=True, dict=True):
         if (enabled, prepared_writes) == (self.file_tasks, self.prepared_writes):
             return self
         return msgspec.structs.replace(self, file_tasks=enabled, prepared_writes=prepared_writes)
+
+    def with_layout(self, layout: CallLayout) -> CompiledScript:
+        """The script with this `layout`."""
+        return self if layout == self.layout else msgspec.structs.replace(self, layout=layout)
 
     @cached_property
     def names_by_job(self) -> dict[str, tuple[list[str], set[str]]]:

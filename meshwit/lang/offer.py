@@ -1,7 +1,7 @@
 """The types, activities and operators that a script can use, as signatures.
 
-The language never sees a controller class. A mesh offers the union of what its peers have. `implementation` is None if
-only other peers can run an activity; `missing` says what to install if no peer can run it yet.
+The language never sees a controller class. An offer includes the activities whose modules this device lacks, since
+other devices may run them; `missing` then says what to install.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class Activity(msgspec.Struct, frozen=True):
         exclusive: at most one at a time on a device.
         cores, memory_bytes: that each task takes on its device; 0 for one core, and for what it happens to need.
         gpus, gpu_memory_bytes, resources: likewise; see `requirements.resources`.
-        missing: what to install before it can run, or empty.
+        missing: what to install before it can run on this device, or empty.
         light: takes microseconds if its arguments are small, and has no side effects.
         writes: the parameter that names the file it replaces, or empty.
         reads, computes, deferrable: let a `local` activity be part of a task on any device; see `plugins.activity`.

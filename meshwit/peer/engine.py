@@ -47,6 +47,7 @@ from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
+from meshwit.peer.leader.steps.call_layout import choose_layout
 from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings, with_job_needs
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.monitors.keep_awake import stay_awake_while
@@ -358,6 +359,8 @@ class JobEngine:
         defaults = with_job_needs(
             self._defaults(parse_timeout(queue) or time_limit_s, memory_max_bytes), parse_needs(queue)
         )
+        workers, owners = self.leader_service.workers.values(), self.leader_service.owners
+        script = script.with_layout(choose_layout(script, job, workers, owners, defaults))
         return self.leader_service.start(
             script, job, arguments, on_event, roots=roots, defaults=defaults, prepare=prepare
         )

@@ -169,7 +169,7 @@ class Controller:
         prefix: the part before the dot in the names of its activities; the class name by default, `""` for none.
         types: its script types.
         operators: operators of those types that the leader evaluates itself.
-        modules: import names that its activities need.
+        modules: import names that its activities need. Only the devices that run them must have these.
         extra: the extra of the distribution that installs them.
         distribution: the distribution to install; meshwit itself for the controllers that ship with it.
         script_hints: suggestions for scripts that call its activities incorrectly.

@@ -16,9 +16,10 @@ from collections.abc import Iterable
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 
+from meshwit.lazy import is_installed
 from meshwit.plugins import packages as package_index
 from meshwit.plugins.controller import Controller
-from meshwit.plugins.packages import installed_packages
+from meshwit.plugins.packages import installed_packages, package_of
 from meshwit.plugins.registry import OWN, Registry, load_controller
 
 GROUP = package_index.GROUP
@@ -106,6 +107,17 @@ def load_all() -> tuple[Registry, dict[str, str]]:
         try:
             controllers.append(load_controller(reference))
         except (Exception, SystemExit) as reason:
-            why = f"{type(reason).__name__}: {reason}"
+            why = f"{type(reason).__name__}: {reason}{_advise_on_import(reference, reason)}"
             faults[reference] = f"the controller {reference} is disabled until it is fixed: {why}"
     return Registry(controllers, faults, packages), faults
+
+
+def _advise_on_import(reference: str, reason: BaseException) -> str:
+    """The end of the sentence about a controller whose file imports a library that this device lacks; else empty."""
+    module = (reason.name or "").partition(".")[0] if isinstance(reason, ModuleNotFoundError) else ""
+    if not module or module == package_of(reference) or is_installed(module):
+        return ""
+    return (
+        f". Install `{module}` here. Or, so that only the devices that run the activities need it, import it inside "
+        "them and list it in the controller's `modules`"
+    )

@@ -15,7 +15,9 @@ from meshwit.plugins.discovery import installed
 def paths_of(body, file_tasks=True):
     script = f'Job:Main() {{ Return(Grid.ForEach(p in ["a"]) => One(p)); }} Job:One(String:p) {{ {body} }}'
     program = compile_script(script, installed().offer).with_file_tasks(file_tasks)
-    task = step_task(program, next(each for each in nodes_of(program, "Main") if isinstance(each, ir.ArrowPart)))
+    task = step_task(
+        program, next(each for each in nodes_of(program, "Main") if isinstance(each, ir.InvokeControl) and each.arrow)
+    )
     assert (task.call is None) == (task.files is None)
     return task.files and ItemPaths(task.files, [], program.offer)
 

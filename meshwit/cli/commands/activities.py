@@ -107,7 +107,7 @@ def _format_section(reference: str, registry: Registry, own: list[Activity]) -> 
     yield colorize(controller_name(reference), "bold", sys.stdout) + (f"  {about}" if about else "")
     missing = next((one.missing for one in own if one.missing), "")
     if missing:
-        yield f"  cannot run yet: {missing}"
+        yield f"  cannot run on this device yet: {missing}"
     for one in own:
         for form in one.forms:
             yield f"  {signature(one.name, form)}"
@@ -141,7 +141,7 @@ def _format_page(activity: Activity, aliases: list[str]) -> Iterator[str]:
     if activity.timeout_s is not None:
         yield f"  time limit: {activity.timeout_s:g} s"
     if activity.missing:
-        yield f"  cannot run yet: {activity.missing}"
+        yield f"  cannot run on this device yet: {activity.missing}"
 
 
 def _activity_json(activity: Activity, aliases: list[str]) -> dict[str, Any]:

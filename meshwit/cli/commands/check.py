@@ -48,7 +48,7 @@ def check(
             unreadable.append(error)
             continue
         index = LineIndex(source.text)
-        for diagnostic in job_placement.add_peer_hints(diagnose(source)):
+        for diagnostic in job_placement.check_against_mesh(*diagnose(source)):
             counts[diagnostic.severity] += diagnostic.code != "WIT153"  # it only refers to the others
             if as_json:
                 records.append(to_json(diagnostic, source.text, source.name, index=index))

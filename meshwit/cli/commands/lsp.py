@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.client.errors import CommandError
 from meshwit.client.jobs.compiling import installed_registry
-from meshwit.client.jobs.job_placement import add_peer_hints
+from meshwit.client.jobs.job_placement import check_against_mesh
 from meshwit.extras import install_command
 from meshwit.lazy import is_installed, lazy_module
 
@@ -36,4 +36,4 @@ def lsp(
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # keep controllers' import-time output out of the protocol
     sys.stdout = sys.stderr
-    server.serve(installed_registry(), sys.stdin.buffer, answers, add_peer_hints)
+    server.serve(installed_registry(), sys.stdin.buffer, answers, check_against_mesh)

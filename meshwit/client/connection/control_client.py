@@ -97,6 +97,10 @@ class ControlClient:
         """All known peers."""
         return self._get("peers", list[PeerView])
 
+    def controllers(self) -> list[str]:
+        """The references of the controllers that other devices can run for a job that starts at this peer."""
+        return self._get("controllers", list[str])
+
     def doctor(self) -> list[Finding]:
         """Reasons that keep devices from seeing each other."""
         return self._get("doctor", list[Finding], LONG_TIMEOUT_S)

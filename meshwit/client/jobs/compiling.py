@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshwit.client.errors import CommandError
 from meshwit.client.jobs.script_sources import ScriptSource
-from meshwit.lang.check.checker import compile_script, find_diagnostics
+from meshwit.lang.check.checker import compile_script, try_compile
 from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.plugins.discovery import BrokenController, installed
@@ -28,6 +28,6 @@ def compile_or_raise(source: ScriptSource) -> CompiledScript:
     return compile_script(source.text, installed_registry().offer, source.name)
 
 
-def diagnose(source: ScriptSource) -> list[Diagnostic]:
-    """All errors and warnings, in source order."""
-    return find_diagnostics(source.text, installed_registry().offer, source.name)
+def diagnose(source: ScriptSource) -> tuple[CompiledScript | None, list[Diagnostic]]:
+    """The compiled script, or None if it has errors, and its errors and warnings in source order."""
+    return try_compile(source.text, installed_registry().offer, source.name)

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from meshwit.files.blob_store import BlobStore
     from meshwit.lang import parameter_binding
     from meshwit.lang.check import job_analysis
+    from meshwit.lang.runtime import missing_modules
     from meshwit.peer.control import job_messages, job_outline
     from meshwit.peer.control.job_messages import Submit
 else:
@@ -57,6 +58,7 @@ else:
     job_messages = lazy_module("meshwit.peer.control.job_messages")
     script_sending = lazy_module("meshwit.client.delivery.script_sending")
     option_keywords = lazy_module("meshwit.client.jobs.option_keywords")
+    missing_modules = lazy_module("meshwit.lang.runtime.missing_modules")
     job_outline = lazy_module("meshwit.peer.control.job_outline")
 
 T = TypeVar("T")
@@ -146,10 +148,12 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
 
     Raises:
         ParameterError: a parameter is missing, unknown or invalid.
-        ScriptError: the peer finds errors in the script.
+        ScriptError: the peer finds errors in the script, or no device has the modules of an activity.
         PeerError: the peer refuses the job, or is gone before it has answered.
     """
     result = _send_to_peer(request, send)
+    if result is None:
+        missing_modules.require_modules(request.script, (), request.job.name)
     if result is None and request.options.get("queue", NO_OPTIONS).is_scheduled:
         raise PeerError("only a peer can start a job later", "start it with `meshwit up`, and leave out --here")
     if result is None and request.options.get("queue", NO_OPTIONS).borrow:
@@ -181,7 +185,11 @@ def _send_to_peer(request: JobRequest, send: Callable[[ControlClient, Submit, Co
         return None
     except job_client.ArgumentsRefusedError as error:
         raise parameter_binding.ParameterError(error.message) from None
-    except ScriptError:  # the script compiled here, so the peer has other controllers
+    except ScriptError as error:
+        lacking = missing_modules.find_missing_modules(script, (), job)
+        if {(one.code, one.span) for one in error.diagnostics} <= {(one.code, one.span) for one in lacking}:
+            raise
+        # The script compiled here, so the peer has other controllers.
         refusing = client.runtime
         names = job_analysis.names_used(script, job)
         newer = peer_controllers.newer_than_peer(client.peers(), compiling.installed_registry(), names)
@@ -289,6 +297,23 @@ def _make_peer_finder(say: Say, home: Path | None) -> Callable[[], ControlClient
         return ensure_peer(say)
 
     return find
+
+
+def find_missing_modules(script: CompiledScript) -> list[Diagnostic]:
+    """Return an error for each call whose modules neither this device nor the mesh of its running peer has."""
+    elsewhere: list[str] = []
+    if missing_modules.list_lacking(script) and first_running() is not None:
+        with contextlib.suppress(PeerError):  # also from an older peer, which would refuse the job
+            client = control_client.first_peer()
+            elsewhere = [] if client is None else client.controllers()
+    return missing_modules.find_missing_modules(script, elsewhere)
+
+
+def check_against_mesh(script: CompiledScript | None, found: list[Diagnostic]) -> list[Diagnostic]:
+    """Complete the checker's findings with what the mesh knows. `script` is None if they include errors."""
+    if script is None:
+        return add_peer_hints(found)
+    return sorted([*found, *find_missing_modules(script)], key=lambda one: one.span)
 
 
 def add_peer_hints(errors: list[Diagnostic]) -> list[Diagnostic]:

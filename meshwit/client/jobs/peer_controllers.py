@@ -27,7 +27,9 @@ def newer_than_peer(peers: Iterable[PeerView], registry: Registry, names: Iterab
     found = []
     for reference in sorted(filter(None, owners)):
         package = registry.packages.get(package_of(reference))
-        if package is not None and not reference.startswith(OWN) and there.get(reference) != package.version:
+        if package is None or reference.startswith(OWN) or registry.controllers[reference].missing():
+            continue  # a peer does not list a controller whose modules it lacks
+        if there.get(reference) != package.version:
             found.append(f"{_class_of(reference)} {package.version}")
     return found
 
@@ -47,7 +49,13 @@ def add_peer_hints(peers: Iterable[PeerView], registry: Registry, faults: Sequen
     named = {key: having for key, having in lacking.items() if _class_of(key[0]).casefold() in unknown}
     prefixes = {_class_of(reference).casefold() for reference, _ in named}
     help = "; ".join(
-        _install_hint(reference, version, having) for (reference, version), having in (named or lacking).items()
+        _install_hint(
+            reference,
+            version,
+            having,
+            is_installed=package_of(reference) in registry.packages and not reference.startswith(OWN),
+        )
+        for (reference, version), having in (named or lacking).items()
     )
 
     def add_hint(one: Diagnostic) -> Diagnostic:
@@ -66,12 +74,17 @@ def _prefix(fault: Diagnostic) -> str:
     return name.casefold() if dot else ""
 
 
-def _install_hint(reference: str, version: str, having: Sequence[PeerView]) -> str:
-    """Say which peers have a controller, and how to install it here."""
+def _install_hint(reference: str, version: str, having: Sequence[PeerView], *, is_installed: bool) -> str:
+    """Say which peers have a controller, and how to get it here. `is_installed` is true if its package is here."""
     names = " and ".join(each.name for each in having)
     own = next((each.name for each in having if each.own), "")
     how = f"on {own}, type `meshwit install` with its folder" if own else "ask there for its package"
     has = "have" if len(having) > 1 else "has"
+    if is_installed:
+        return (
+            f"{names} {has} the controller {_class_of(reference)} {version}, but the package here does not provide it: "
+            "`meshwit activities` says whether it is disabled, and why"
+        )
     return f"{names} {has} the controller {_class_of(reference)} {version}, which is not installed here: {how}"
 
 

@@ -19,7 +19,6 @@ from meshwit.lang.check.overload_resolution import (
     Fitter,
     describe_form,
     no_value_message,
-    report_missing,
 )
 from meshwit.lang.check.scope import Scopes, Variable
 from meshwit.lang.hints.activity_hints import ActivityHints
@@ -165,7 +164,6 @@ class CallChecker(ABC):
             return Checked(ir.Constant(None, OBJECT), WRONG if returns else None)
         index, fitted = chosen
         form = activity.forms[index]
-        report_missing(activity, node.name.span, self.findings)
         if form.control:
             made: ir.Expression = self._build_control_call(activity, index, fitted, node)
             return Checked(made, None)
@@ -219,6 +217,8 @@ class CallChecker(ABC):
             return made
         try:
             return ir.Constant(function(*values), made.type)
+        except ImportError:  # another device may have the module
+            return made
         except (ValueError, TypeError, ArithmeticError) as reason:
             if self.offer.types[made.type].fails_late:
                 self.findings.warn("WIT904", f"this will fail at run time: {reason}", made.span)

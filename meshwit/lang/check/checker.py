@@ -40,10 +40,18 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
 
 def find_diagnostics(text: str, offer: Offer, filename: str = "script.wit") -> list[Diagnostic]:
     """All errors and warnings of a script in source order; never raises."""
+    return try_compile(text, offer, filename)[1]
+
+
+def try_compile(
+    text: str, offer: Offer, filename: str = "script.wit"
+) -> tuple[ir.CompiledScript | None, list[Diagnostic]]:
+    """The compiled script, or None if it has errors, and its errors and warnings in source order."""
     try:
-        return compile_script(text, offer, filename).warnings
+        script = compile_script(text, offer, filename)
     except ScriptError as error:
-        return error.diagnostics
+        return None, error.diagnostics
+    return script, script.warnings
 
 
 def _check(text: str, offer: Offer, filename: str) -> tuple[ir.CompiledScript, list[Diagnostic]]:

@@ -11,7 +11,7 @@ from typing import Any
 
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.findings import Findings
-from meshwit.lang.check.overload_resolution import POISON, WRONG, Checked, Fitter, no_value_message, report_missing
+from meshwit.lang.check.overload_resolution import POISON, WRONG, Checked, Fitter, no_value_message
 from meshwit.lang.offer import Offer, Operator
 from meshwit.lang.syntax import tree
 from meshwit.lang.types import OBJECT, article
@@ -109,7 +109,6 @@ class OperatorChecker:
             for i, f in enumerate(activity.forms)
             if (f.parameters[0].type, f.parameters[1].type) == (found.left, found.right)
         )
-        report_missing(activity, node.operator_span, self.findings)
         call = ir.Invoke(activity, form, tuple(sides), found.returns, next(self.sites), node.span)
         return Checked(call, found.returns)
 

@@ -68,13 +68,6 @@ def _is_transform(call: ir.Expression) -> bool:
     return not (isinstance(call.arrow.call, ir.InvokeControl) and call.arrow.call.activity.leaves)
 
 
-def report_missing(activity: Activity, span: Span, findings: Findings) -> None:
-    """Report a known activity with a missing dependency."""
-    if activity.missing:
-        message = f"`{activity.name}` cannot run here: something it needs is not installed"
-        findings.error("WIT405", message, span, help=activity.missing)
-
-
 def literal_value(node: tree.Expression) -> object:
     """The Python value of a literal, arrays of literals included. Raises TypeError for anything else."""
     if isinstance(node, tree.LiteralNode):

@@ -27,6 +27,8 @@ class CallCommand(msgspec.Struct, frozen=True):
     span: Span
     takes_columns: bool = False
     """The result may be sent and recorded by column."""
+    options: Any = None
+    """The `ProcessingOptions` of the split Grid step that it belongs to."""
 
 
 class Grouping(msgspec.Struct, frozen=True):

@@ -49,7 +49,7 @@ from meshwit.lang.runtime.forwarded_results import as_script_value
 from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
 from meshwit.lang.runtime.job_tasks import describe_fallback
 from meshwit.lang.runtime.limit_meter import Meter
-from meshwit.lang.runtime.partial_sums import Total, sum_in_groups
+from meshwit.lang.runtime.partial_sums import Total, sum_as_if_grouped, sum_in_groups
 from meshwit.lang.runtime.run_warnings import OnWarning
 from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.syntax.tree import Span
@@ -285,7 +285,9 @@ class ControlDriver:
                 result = as_script_value((yield msgspec.structs.replace(step, encoded_items_max=room)))
             else:
                 result = (yield step) if step else (yield from self._fork_items(items, operation, frame, path))
-                result = Total(result).value() if operation.summed else result
+                if operation.summed:
+                    whole = self.task.split_from
+                    result = Total(result).value() if whole is None else sum_as_if_grouped(whole, result)
         except Failed as reason:
             inside_job = step is not None and reason.failure.span != node.span
             raise add_call_site(reason, self.line_of(node.span)) if inside_job else reason from None
@@ -332,6 +334,7 @@ class ControlDriver:
             return _run_item((*path, index), index, items[index], operation.options, attempt)
 
         group = BranchGroup(len(items), start, many=True)
+        group.options = None if self.task.split_from is None else operation.options
         with self.meter.held.within(group.outcomes):
             return (yield Fork(group))
 

@@ -58,7 +58,8 @@ class BranchGroup:
     leaves, the branches after it count as never run (`limit`). The variables that only such a branch wrote get back
     their values from before (`saved`: branch, slots, slot, value).
 
-    `files` has the branch that writes a file, by its path.
+    `files` has the branch that writes a file, by its path. `options` are those of a split Grid step, whose items
+    the branches are.
     """
 
     __slots__ = (
@@ -66,6 +67,7 @@ class BranchGroup:
         "files",
         "limit",
         "many",
+        "options",
         "outcomes",
         "saved",
         "start",
@@ -88,6 +90,7 @@ class BranchGroup:
         self.files: dict[PurePath, int] = {}
         self.start = start
         self.many = many
+        self.options: Any = None
         self.limit = count
         self.outcomes: list[Any] = [UNSET] * count
         self.started = 0
@@ -113,6 +116,13 @@ class Branch:
         self.group = group
         self.index = index
         self.outer = outer
+
+
+def find_step_options(branch: Branch | None) -> Any:
+    """The `ProcessingOptions` of the split Grid step around a branch; None if there is none."""
+    while branch is not None and branch.group.options is None:
+        branch = branch.outer
+    return branch and branch.group.options
 
 
 class Strand:

@@ -6,6 +6,8 @@ and fails there if it does not fit.
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Form, Offer, Role
 from meshwit.lang.types import OBJECT
@@ -13,7 +15,7 @@ from meshwit.lang.types import OBJECT
 _NOWHERE = (0, 0)
 
 
-def item_call(offer: Offer, name: str, arguments: int | None = None) -> ir.Invoke:
+def item_call(offer: Offer, name: str, arguments: int | None = None, elsewhere: Container[str] = ()) -> ir.Invoke:
     """The task that calls an activity with an item: as its one argument, or with the parts of a tuple as its arguments.
 
     Args:
@@ -21,6 +23,7 @@ def item_call(offer: Offer, name: str, arguments: int | None = None) -> ir.Invok
         name: of the activity.
         arguments: the number of parts of each item; 0 if the item itself is the one argument. By default as many as the
             first form needs, if that is more than one.
+        elsewhere: the references of the controllers that other devices can run.
 
     Raises:
         ValueError: there is no such activity, it cannot be a task, or no form takes so many arguments.
@@ -28,7 +31,7 @@ def item_call(offer: Offer, name: str, arguments: int | None = None) -> ir.Invok
     activity = offer.activities.get(name)
     if activity is None:
         raise ValueError(f"there is no activity `{name}`")
-    if activity.missing:
+    if activity.missing and activity.controller not in elsewhere:
         raise ValueError(f"`{name}` needs something that is not installed: {activity.missing}")
     if activity.control or activity.local:
         raise ValueError(f"`{name}` runs only inside a script: it cannot be called for items")

@@ -1,12 +1,13 @@
 """Job calls as tasks: a worker runs the whole job for each item of `Grid.ForEach(x in xs) => OwnJob(x)`.
 
 A job that uses messages to watchers, waits, its own steps, or files that `runtime.task_files` cannot predict, stays
-at the leader, which sends each of its calls to a suitable device.
+at the leader, which sends each of its calls to a suitable device. So does a step that the script's `layout` splits.
+Nothing here may depend on what this device has installed: every leader of a job must make the same tasks.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, TypeGuard
 
 import msgspec
 
@@ -39,15 +40,20 @@ def list_calls_in_folder(script: ir.CompiledScript, job: str) -> list[ir.Invoke]
     jobs, calls = [job], []
     for name in jobs:
         nodes = list(nodes_in(script.jobs[name].body))
-        arrows = (node.arrow for node in nodes if isinstance(node, ir.InvokeControl) and node.activity.leader)
-        sending = (arrow for arrow in arrows if arrow is not None and step_task(script, arrow).files is not None)
-        sent = {node.span for arrow in sending for node in nodes_in(arrow.call) if isinstance(node, _CALLS)}
+        sending = (node.arrow for node in filter(_is_step, nodes) if step_task(script, node).files is not None)
+        sent = {node.span for arrow in sending for node in nodes_in(arrow) if isinstance(node, _CALLS)}
         for node in nodes:
             if isinstance(node, ir.InvokeJob) and node.span not in sent and node.job not in jobs:
                 jobs.append(node.job)
             elif isinstance(node, ir.Invoke) and node.span not in sent and node.activity.local:
                 calls.append(node)
     return calls
+
+
+def list_deferred_writes(script: ir.CompiledScript, job: str) -> list[ir.Invoke]:
+    """Return the calls of Grid steps that the leader performs after their tasks, to write their files."""
+    writes = (task.files.write[0] for task, _ in _list_steps(script, job) if task.files and task.files.write)
+    return [call for call in writes if not call.activity.runs_program]
 
 
 def list_fallbacks(script: ir.CompiledScript, job: str) -> list[Diagnostic]:
@@ -66,15 +72,23 @@ def describe_fallback(span: Span, obstacle: str, *, is_step: bool) -> Diagnostic
 
 
 def _list_steps(script: ir.CompiledScript, job: str) -> list[tuple[ir.StepTask, Span]]:
-    return [
-        (step_task(script, node.arrow), node.span)
-        for node in nodes_of(script, job)
-        if isinstance(node, ir.InvokeControl) and node.activity.leader and node.arrow is not None
-    ]
+    return [(step_task(script, node), node.span) for node in filter(_is_step, nodes_of(script, job))]
 
 
-def step_task(script: ir.CompiledScript, arrow: ir.ArrowPart) -> ir.StepTask:
+def _is_step(node: object) -> TypeGuard[ir.InvokeControl]:
+    return isinstance(node, ir.InvokeControl) and node.activity.leader and node.arrow is not None
+
+
+def step_task(script: ir.CompiledScript, step: ir.InvokeControl) -> ir.StepTask:
     """The task of a Grid step."""
+    assert step.arrow is not None
+    task = _whole_task(script, step.arrow)
+    if step.span[0] in script.layout.split_steps:
+        return ir.StepTask(obstacle="no single device can run all of its calls", split_from=task.call)
+    return task
+
+
+def _whole_task(script: ir.CompiledScript, arrow: ir.ArrowPart) -> ir.StepTask:
     numbered = _uses_randomness(script, arrow.call)
     call, captured = task_arrow(arrow.call, lambda job: _whole_job(script, job), numbered=numbered, with_files=True)
     if call is None:
@@ -135,7 +149,7 @@ def _needs_leader(activity: Activity) -> bool:
     is_tied = activity.local and not activity.takes_sent_files
     of_leader = is_tied or activity.once or activity.leader or activity.parallel
     requires = activity.requires and not activity.runs_program
-    special = requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
+    special = requires or activity.timeout_s or activity.memory_max_bytes
     scarce = activity.gpus or activity.gpu_memory_bytes or activity.resources
     return bool(of_leader or is_plugin_control or special or scarce)
 

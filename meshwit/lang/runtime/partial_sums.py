@@ -90,9 +90,8 @@ class Total:
 def sum_in_groups(step: StepCommand) -> Waiting:
     """Run a step in groups, and return the sum of its results."""
     items, options, path = step.items, step.options, step.path
-    size = min(GROUP_ITEMS_MAX, len(items) // GROUPS)
-    has_effects = any(call.activity.once or call.activity.effect for call in activities_in(step.task))
-    if size < 2 or has_effects:  # a failure in a group makes its items run again
+    size = _choose_group_size(step.task, len(items))
+    if size < 2:
         return Total((yield step)).value()
     groups, grouping = _groups(items, size), Grouping(len(items), options.on_error == "Skip")
     results = yield from _run_groups(replace(step, path=(*path, 0), items=groups, grouping=grouping))
@@ -114,6 +113,21 @@ def sum_in_groups(step: StepCommand) -> Waiting:
         totals = [total for total, _ in results]
         if merge.is_last:
             return totals[0]
+
+
+def sum_as_if_grouped(task: ir.Expression, results: list[Any]) -> Any:
+    """Add up results in the order of `sum_in_groups`, which rounding depends on. Raises ValueError."""
+    size = _choose_group_size(task, len(results))
+    while size >= 2 and len(results) > size:
+        results = [Total(group).value(ranked=False) for group in _groups(results, size)]
+        size = TOTALS_PER_MERGE
+    return Total(results).value()
+
+
+def _choose_group_size(task: ir.Expression, count: int) -> int:
+    """The items per group. A task with effects is not grouped: a failure in a group makes its items run again."""
+    has_effects = any(call.activity.once or call.activity.effect for call in activities_in(task))
+    return 1 if has_effects else min(GROUP_ITEMS_MAX, count // GROUPS)
 
 
 def _run_groups(step: StepCommand) -> Waiting:

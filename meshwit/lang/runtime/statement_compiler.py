@@ -6,6 +6,8 @@ from collections.abc import Callable, Generator, Sequence
 from functools import cached_property
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.job_analysis import nodes_in
 from meshwit.lang.check.shared_variables import lift, read_variables
@@ -16,7 +18,7 @@ from meshwit.lang.runtime.commands import CallCommand, JobReturn, LimitExceeded,
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler, fail_with
 from meshwit.lang.runtime.forwarded_results import ForwardedResults, find_forwarded_steps
-from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Waiting, job_frame
+from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Waiting, find_step_options, job_frame
 from meshwit.lang.runtime.inplace_append import added_parts, compile_append
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.limit_meter import Meter
@@ -227,6 +229,8 @@ class StatementCompiler:
                 raise AssertionError("whole jobs run in worker processes")
 
     def _compile_activity_call(self, node: ir.Invoke) -> Code:
+        if node.activity.name in self.script.layout.sent_activities:
+            node = replace(node, activity=replace(node.activity, inline=False, light=False))
         activity = node.activity
         if activity.inline and not activity.volatile:
             function = self.offer.implementation(activity.name, node.form)
@@ -263,7 +267,8 @@ class StatementCompiler:
                 return result
             if written is not None and frame.branch is not None:
                 claim_file(frame.branch, values[written], span, activity.name)
-            result = yield CallCommand((*frame.path, site), node, tuple(values), span, takes_columns)
+            options = find_step_options(frame.branch)
+            result = yield CallCommand((*frame.path, site), node, tuple(values), span, takes_columns, options)
             values.clear()
             return meter.receive(result, span)
 
@@ -346,7 +351,7 @@ class StatementCompiler:
             self._shared.append(frozenset())
             arrow = self.expressions.compile(node.arrow.call)
             self._shared.pop()
-            task = step_task(self.script, node.arrow)
+            task = step_task(self.script, node)
             captured = [self.expressions.compile(load) for load in task.captured]
         start = self._compile_arguments(node, implementation)
         owned = [(branch, hops, slot) for branch, variable, hops, slot in node.owned if variable not in around]
@@ -457,7 +462,7 @@ def may_be_quick(activity: Activity) -> bool:
 
     A step costs 2 ms however short its task. Light activities are pure, so their results need not be recorded.
     """
-    return activity.light and not activity.requires and not activity.missing
+    return activity.light and not activity.requires
 
 
 def are_few(values: Sequence[Any]) -> bool:

@@ -84,6 +84,8 @@ class _Tracer:
             raise _UnpredictableError(f"more work follows {name_call(self._script, self.writes[0][0])}")
         if isinstance(node, ir.Invoke) and node.activity.local:
             self._record_access(node, parts)
+        if isinstance(node, ir.Invoke) and node.activity.name in self._script.layout.sent_activities:
+            return None  # the leader may be unable to compute it
         known = [each for each in parts if each is not None]
         value = _with_children(node, known) if len(known) == len(parts) else None
         return value if sum(1 for _ in islice(nodes_in(value), _NODES_MAX)) < _NODES_MAX else None

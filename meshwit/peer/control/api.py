@@ -311,6 +311,9 @@ class JobsApi(Protocol):
     async def plan(self, asked: Submission) -> list[str]:
         """Each peer's share of each Grid step, as human-readable lines; runs nothing. Raises as `submit`."""
 
+    def list_controllers(self) -> list[str]:
+        """The references of the controllers that other devices can run for a job that starts here."""
+
     async def check(self, asked: TypedScript) -> CheckedScript:
         """A script's errors, jobs and parameters."""
 

@@ -56,6 +56,11 @@ def ignore_event(event: JobEvent) -> None:
     """Ignore the event."""
 
 
+async def list_controllers(jobs: JobsApi) -> list[str]:
+    """The controllers, as `module:class`, that other devices can run for a job that starts here."""
+    return jobs.list_controllers()
+
+
 async def check_script(jobs: JobsApi, asked: TypedScript) -> CheckedScript:
     """A script's errors, jobs and parameters."""
     return await jobs.check(asked)

@@ -29,7 +29,15 @@ from meshwit.peer.control.dashboard_routes import file_route, page_routes
 from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.http_server import ControlLimits as ControlLimits
 from meshwit.peer.control.http_server import HttpServer, HttpSettings
-from meshwit.peer.control.job_control import cancel_job, check_script, pause_job, plan_job, resume_job, start_job
+from meshwit.peer.control.job_control import (
+    cancel_job,
+    check_script,
+    list_controllers,
+    pause_job,
+    plan_job,
+    resume_job,
+    start_job,
+)
 from meshwit.peer.control.job_notifications import JobNotifier
 from meshwit.peer.control.job_outbox import job_events
 from meshwit.peer.control.job_results import job_results, job_script, job_timeline
@@ -308,6 +316,7 @@ class ControlServer:
                 job_get_route("script", job_script, lambda job: job_script(jobs, job)),
                 job_get_route("results", job_results, lambda job: job_results(jobs, job)),
                 job_route("timeline", TimelineWindow, job_timeline, lambda job, asked: job_timeline(jobs, job, asked)),
+                get_route("controllers", list_controllers, lambda: list_controllers(jobs)),
                 post_route("check", TypedScript, check_script, lambda asked: check_script(jobs, asked)),
                 post_route("plan", TypedJob, plan_job, lambda asked: plan_job(jobs, asked)),
                 post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),

@@ -191,5 +191,4 @@ class JobProtection:
 
 def _analyse(script: ir.CompiledScript, spec: JobSpec, asked: Submission) -> script_inputs.ScriptInputs:
     assert asked.late_delivery is not None
-    script = script.with_file_tasks(spec.file_tasks, spec.prepared_writes)
-    return script_inputs.ScriptInputs(script, spec.name, asked.arguments, asked.late_delivery)
+    return script_inputs.ScriptInputs(spec.configure(script), spec.name, asked.arguments, asked.late_delivery)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import fnmatch
+from collections.abc import Container
 from pathlib import Path
 
 from meshwit.files.blob_store import BlobStore
-from meshwit.lang.check.checker import compile_script
+from meshwit.lang.check.checker import compile_script, try_compile
 from meshwit.lang.compiled_script import CompiledScript
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
@@ -14,20 +15,18 @@ from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
 from meshwit.lang.parameter_binding import bind_parameters, named_job
 from meshwit.lang.parameter_parsing import parse_parameter, usage_text
+from meshwit.lang.runtime.missing_modules import find_missing_modules, require_modules
 from meshwit.lang.types import ScriptType
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.browser.uploads import upload_folder, uploaded_files
 from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
 
 
-def check_typed_script(asked: TypedScript, offer: Offer) -> CheckedScript:
-    """A script's errors, jobs and parameters."""
-    script: CompiledScript | None = None
-    try:
-        script = compile_script(asked.text, offer, asked.filename)
-        found = script.warnings
-    except ScriptError as error:
-        found = error.diagnostics
+def check_typed_script(asked: TypedScript, offer: Offer, elsewhere: Container[str] = ()) -> CheckedScript:
+    """A script's errors, jobs and parameters. Other devices can run the controllers in `elsewhere`."""
+    script, found = try_compile(asked.text, offer, asked.filename)
+    if script is not None:
+        found = [*find_missing_modules(script, elsewhere), *found]
     index = LineIndex(asked.text)
     diagnostics = [to_json(each, asked.text, asked.filename, index=index) for each in found]
     return CheckedScript(diagnostics, _jobs(script, offer) if script is not None else [])
@@ -51,7 +50,7 @@ def _jobs(script: CompiledScript, offer: Offer) -> list[TypedJobView]:
     ]
 
 
-def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
+def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore, elsewhere: Container[str] = ()) -> Submission:
     """Build a submission from the typed values, reading any files. Raises PeerError."""
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
@@ -59,6 +58,7 @@ def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submissi
     try:
         script = compile_script(asked.text, offer, asked.filename)
         job = named_job(script, asked.job or None)
+        require_modules(script, elsewhere, job.name)
         types = {each.name: offer.types[each.type] for each in job.parameters}
         named = next((name for name in asked.parameters if name in types and types[name].media), None)
         if named is not None and not (asked.files or asked.upload):

@@ -25,6 +25,7 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.job_tasks import grid_tasks, list_fallbacks
+from meshwit.lang.runtime.missing_modules import require_modules
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
@@ -48,6 +49,8 @@ from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.plan_preview import intended_shares, plan_lines
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
+from meshwit.peer.leader.steps.call_layout import choose_layout, list_controllers_elsewhere
+from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.peer_records import MEMBER
 from meshwit.peer.mesh.roster import Roster
@@ -92,6 +95,7 @@ class JobRequests:
         self.check_borrowing: Callable[[str], None] = lambda _guest: None
         """Raises PeerError if a job cannot borrow."""
         self._compiling = 0
+        self._roster = roster
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
         self._peers = AvailablePeers(engine.services, roster, engine.linked_peers, engine.mesh.recognizes_owner)
@@ -216,7 +220,7 @@ class JobRequests:
             asked.queue.check()
             if asked.queue.borrow:
                 self.check_borrowing("")
-        task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
+        task = item_call(self.engine.registry.offer, asked.activity, asked.arguments, self.list_controllers())
         self.engine.mesh.need_rates([task.activity.name])
         resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
         job = self.engine.open_stream(
@@ -256,22 +260,32 @@ class JobRequests:
         if self.refuses:
             raise PeerError("the peer is restarting to use what was installed", "try again in a few seconds")
 
+    def list_controllers(self, *, is_for_later: bool = False) -> list[str]:
+        """The references of the controllers that other devices can run for a job that starts here."""
+        workers = self.engine.leader_service.workers.values()
+        counts_unlinked = is_for_later or any(each.finds_workers for each in workers)
+        unlinked = self._roster.list_controllers() if counts_unlinked else set()
+        return sorted(list_controllers_elsewhere(workers) | unlinked)
+
     async def check(self, asked: TypedScript) -> CheckedScript:
         """A script's errors, jobs and parameters."""
-        return await asyncio.to_thread(check_typed_script, asked, self.engine.registry.offer)
+        return await asyncio.to_thread(check_typed_script, asked, self.engine.registry.offer, self.list_controllers())
 
     async def typed(self, asked: TypedJob) -> Submission:
         """Build a submission from user-typed strings."""
-        return await asyncio.to_thread(make_submission, asked, self.engine.registry.offer, self.engine.blobs)
+        elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
+        return await asyncio.to_thread(make_submission, asked, self.engine.registry.offer, self.engine.blobs, elsewhere)
 
     async def _compile(self, asked: Submission) -> ir.CompiledScript:
         """Compile and analyse a script on another thread, so that a long one does not hold up this peer."""
+        elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
 
         def compile_and_analyze() -> ir.CompiledScript:
             script = compile_script(asked.text, self.engine.registry.offer, asked.filename)
             name = asked.job or next(iter(script.jobs))
             if name in script.jobs:
                 activities_used(script, name)  # the script keeps what it finds, and its lines
+                require_modules(script, elsewhere, name)
             script.line_of((0, 0))
             return script
 
@@ -290,6 +304,8 @@ class JobRequests:
         script = script.with_file_tasks(
             all(worker.takes_files for worker in workers), all(worker.prepares_writes for worker in workers)
         )
+        defaults = with_job_needs(StepSettings(), parse_needs(asked.queue))
+        script = script.with_layout(choose_layout(script, job, workers, leader_service.owners, defaults))
         lines: list[str] = []
         for task, span, sends_files in grid_tasks(script, job):
             activities = [call.activity for call in activities_in(task)]

@@ -118,7 +118,7 @@ def _plan(
 ) -> tuple[ResumePlan, PackedWork]:
     assert replay.end is not None
     compiled, codec, job = (
-        runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks, spec.prepared_writes),
+        spec.configure(runtime.compile(spec.text, spec.filename)),
         runtime.codec,
         spec.id,
     )
@@ -140,7 +140,7 @@ def _find_outdated(
     runtime: ScriptRuntime, spec: JobSpec, buffers: Sequence[Buffer], replay: Replay, folder: str
 ) -> list[Diagnostic]:
     codec = runtime.codec
-    compiled = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks, spec.prepared_writes)
+    compiled = spec.configure(runtime.compile(spec.text, spec.filename))
     script = Retracer(compiled, spec.name, codec.decode(spec.arguments.header, buffers))
     timeout = threading.Timer(LOOK_S, setattr, (script, "is_stopped", True))
     timeout.start()

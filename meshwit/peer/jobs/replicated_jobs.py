@@ -41,10 +41,12 @@ from meshwit.peer.leader.leader_service import LeaderService, new_id
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.steps.call_layout import choose_layout, explain_unleadable
 from meshwit.peer.leader.steps.step_settings import StepSettings, with_job_needs
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.package_versions import (
+    CALL_LAYOUT,
     DELIVERY,
     LATE_DELIVERY,
     PREPARED_WRITES,
@@ -121,7 +123,12 @@ class ReplicatedJobs:
         self._name = device.name
         self._leader_service = leader_service
         self._software = (
-            installed_software(leader_service.owners) | RECORDS_FORMAT_2 | DELIVERY | LATE_DELIVERY | PREPARED_WRITES
+            installed_software(leader_service.owners)
+            | RECORDS_FORMAT_2
+            | DELIVERY
+            | LATE_DELIVERY
+            | PREPARED_WRITES
+            | CALL_LAYOUT
         )
         self._codec = device.codec
         self._compile_script = device.compile_script
@@ -247,7 +254,16 @@ class ReplicatedJobs:
             needs=needs,
             after=queue.after,
         )
-        return spec, buffers
+        return self.fit_to_workers(spec, script), buffers
+
+    def fit_to_workers(self, spec: JobSpec, script: ir.CompiledScript) -> JobSpec:
+        """The specification of a job that has not begun, with a layout that suits the present workers."""
+        leader_service = self._leader_service
+        script = spec.configure(script)
+        workers = leader_service.workers.values()
+        layout = choose_layout(script, spec.name, workers, leader_service.owners, self._settings_of(spec))
+        software = (spec.software or {}) | ({} if layout == ir.USUAL_LAYOUT else CALL_LAYOUT)
+        return msgspec.structs.replace(spec, layout=layout, software=software)
 
     def begin(
         self,
@@ -259,7 +275,7 @@ class ReplicatedJobs:
         roots: tuple[Path, ...] = (),
     ) -> RunningJob:
         """Lead a new job by its specification; `buffers` are those of the arguments."""
-        script = script.with_file_tasks(spec.file_tasks, spec.prepared_writes)
+        script = spec.configure(script)
         defaults = self._settings_of(spec)
         leader = self._leader_service.leader_of(
             script,
@@ -367,18 +383,19 @@ class ReplicatedJobs:
         prepared = self._prepared.pop(spec.id, None)
         if isinstance(prepared, ScriptError):
             raise prepared
-        return (prepared or self._compile_script(spec.text, spec.filename)).with_file_tasks(
-            spec.file_tasks, spec.prepared_writes
-        )
+        return spec.configure(prepared or self._compile_script(spec.text, spec.filename))
 
     def check_leadable(self, spec: JobSpec) -> ir.CompiledScript:
         """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""
         if why := describe_mismatch(self._software, spec.software or {}, or_newer=True):
             raise CannotLeadError(why)
         try:
-            return self._compile(spec)
+            script = self._compile(spec)
         except ScriptError as reason:
             raise CannotLeadError(f"cannot read its script: {reason}") from None
+        if why := explain_unleadable(script, spec.name):
+            raise CannotLeadError(why)
+        return script
 
     def resume_job(self, taken: TakenOverJob) -> None:
         """Resume a job after a takeover."""

@@ -106,7 +106,7 @@ def _replay_outcome(
     assert replay.end is not None
     try:
         job = spec.id
-        compiled = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks, spec.prepared_writes)
+        compiled = spec.configure(runtime.compile(spec.text, spec.filename))
     except ScriptError as reason:
         raise LookupError(str(reason)) from None
     arguments = runtime.codec.decode(spec.arguments.header, buffers)

@@ -77,6 +77,10 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     has_survived: bool = False
     """The same process was at the other end of its previous link."""
 
+    def has_controller(self, reference: str) -> bool:
+        """Whether it has some version of a controller, and that controller's modules."""
+        return self.controllers is None or reference in self.controllers
+
     @property
     def takes_files(self) -> bool:
         """False for a peer of version 0.1.0, which cannot run tasks on files that are sent with them."""

@@ -82,6 +82,10 @@ class Roster:
         member = self.member(peer)
         return member.name if member else ""
 
+    def list_controllers(self) -> set[str]:
+        """The references of the controllers that any peer in view can run, whether or not it is online."""
+        return {name for records in self._records.values() if records.member for name in records.member.controllers}
+
     def chains(self) -> dict[PeerId, Chain]:
         """The certificates of all peers with a known profile."""
         found = {}

@@ -26,6 +26,8 @@ LATE_DELIVERY: Final = {"meshwit-late-delivery": "1"}
 """Required by a job that got its `DeliveryTerms` while it ran. Peers up to version 0.1.2 would not store them."""
 PREPARED_WRITES: Final = {"meshwit-prepared-writes": "1"}
 """Required by a job with a step that peers up to version 0.1.2 would replay as single calls."""
+CALL_LAYOUT: Final = {"meshwit-call-layout": "1"}
+"""Required by a job with an unusual `CallLayout`, which peers up to version 0.1.3 would ignore in their replay."""
 _OWN: Final = package_of(__name__)
 """This package is listed with its `JOB_PROTOCOL`. Unlike with others, an older one may run what a newer one asks."""
 

@@ -15,6 +15,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer, Codec, ViewedBytes
+from meshwit.lang.compiled_script import USUAL_LAYOUT, CallLayout, CompiledScript
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.model.delivery import DeliveryTerms
@@ -238,6 +239,11 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     after: str = ""
     prepared_writes: bool = False
     """See `Program.prepared_writes`."""
+    layout: CallLayout = USUAL_LAYOUT
+
+    def configure(self, script: CompiledScript) -> CompiledScript:
+        """The job's compiled script, set up to issue the same commands under every leader."""
+        return script.with_file_tasks(self.file_tasks, self.prepared_writes).with_layout(self.layout)
 
     @property
     def origin(self) -> str:

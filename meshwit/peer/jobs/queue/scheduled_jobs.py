@@ -322,7 +322,9 @@ class ScheduledJobs:
             engine.services.worker_service.admission.set_environment(job, self._environments[name])
         engine.services.router.heartbeats.start()
         arguments = engine.codec.decode(spec.arguments.header, payload.buffers)
-        self._replicated.begin(spec, script, arguments, payload.buffers, None, roots)
+        self._replicated.begin(
+            self._replicated.fit_to_workers(spec, script), script, arguments, payload.buffers, None, roots
+        )
         await replication.secured(job)  # from then on, takeover keeps the run alive
 
     async def _find_payload(self, name: str) -> BlobRef:

@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from meshwit.codec import CodecError, EncodedValue
+from meshwit.lang.compiled_script import CallLayout
 from meshwit.lang.control import Failure
 from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
@@ -99,7 +100,7 @@ class HostedLeader:
     """Is stored in `runtime.objects` under `key`, and a large outcome under `-key`.
 
     Args:
-        script: source, file name, job name, `Program.file_tasks` and `Program.prepared_writes`.
+        script: source, file name, job name, and the `file_tasks`, `prepared_writes` and `layout` of the `Program`.
         experience: the peer's pickled `PeerSpeeds` and `ItemDurations`.
         options: further arguments of `JobLeader`.
     """
@@ -109,7 +110,7 @@ class HostedLeader:
         runtime: ScriptRuntime,
         key: int,
         me: PeerId,
-        script: tuple[str, str, str, bool, bool],
+        script: tuple[str, str, str, bool, bool, CallLayout],
         arguments: EncodedValue,
         experience: bytes,
         options: dict[str, Any],
@@ -119,11 +120,11 @@ class HostedLeader:
         self._origins = BlobOrigins()
         self._sent_tasks: set[int] = set()
         self._inline: deque[RunInline] = deque()
-        text, filename, job, file_tasks, prepared_writes = script
+        text, filename, job, file_tasks, prepared_writes, layout = script
         assert runtime.blobs is not None
         folder = TaskFolder(runtime.registry, runtime.blobs)
         self._leader = JobLeader(
-            runtime.compile(text, filename).with_file_tasks(file_tasks, prepared_writes),
+            runtime.compile(text, filename).with_file_tasks(file_tasks, prepared_writes).with_layout(layout),
             job,
             self._codec.decode(arguments.header, arguments.buffers),
             workers=(),

@@ -103,7 +103,7 @@ class LeaderProxy:
             create_leader,
             self._key,
             me,
-            (script.text, script.filename, job, script.file_tasks, script.prepared_writes),
+            (script.text, script.filename, job, script.file_tasks, script.prepared_writes, script.layout),
             self._codec.encode_with_blobs(list(arguments)),
             pickle.dumps((speeds, durations)),
             options,

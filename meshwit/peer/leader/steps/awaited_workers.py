@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from meshwit.events import FOR_CLUSTER
+from meshwit.lang.offer import Activity
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.worker_peer import WorkerPeer
@@ -23,8 +24,19 @@ def idle_clusters(workers: Collection[WorkerPeer]) -> list[WorkerPeer]:
     ]
 
 
+def find_awaited_activity(activities: Sequence[Activity], workers: Collection[WorkerPeer]) -> Activity | None:
+    """An activity whose modules no present device has. One had them when the job was accepted, and may return."""
+    members = [each for each in workers if not each.lender]
+    lacking = (each for each in activities if each.missing)
+    return next((each for each in lacking if not any(peer.has_controller(each.controller) for peer in members)), None)
+
+
 def waiting_reason(
-    step: StepRun, workers: Mapping[PeerId, WorkerPeer], names: Mapping[PeerId, str], clusters: Sequence[str]
+    step: StepRun,
+    workers: Mapping[PeerId, WorkerPeer],
+    names: Mapping[PeerId, str],
+    clusters: Sequence[str],
+    activities: Sequence[Activity],
 ) -> str:
     """Completes "waiting"; empty if a peer that can run the step takes work, or no item is left."""
     able = [workers[peer] for peer in step.workers if peer not in step.lenders]  # their results need a member
@@ -32,6 +44,8 @@ def waiting_reason(
         return ""
     if clusters:
         return f"{FOR_CLUSTER} {' or '.join(clusters)}"
+    if not step.away and (awaited := find_awaited_activity(activities, workers.values())):
+        return f"for a device that has the modules of `{awaited.name}` ({awaited.missing})"
     causes = [f"{each.name}: {each.resting or 'leaves before a task would end'}" for each in able]
     causes += sorted(f"{names.get(peer, peer)}: offline" for peer in step.away if peer not in step.lenders)
     more = f"; {len(causes) - NAMED_MAX} more" if len(causes) > NAMED_MAX else ""

@@ -23,7 +23,7 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
-from meshwit.peer.leader.steps.awaited_workers import idle_clusters, waiting_reason
+from meshwit.peer.leader.steps.awaited_workers import find_awaited_activity, idle_clusters, waiting_reason
 from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_worker, with_programs
 from meshwit.peer.leader.steps.ineligibility_messages import explain_no_worker, explain_refusals
@@ -129,7 +129,9 @@ class Dispatcher:
         return (each for each in self.workers.values() if each.id not in step.refused and (borrows or not each.lender))
 
     def may_get_workers(self, step: StepRun, activities: Sequence[Activity]) -> bool:
-        """True if a cluster could start a peer that runs a step, or a search could find one."""
+        """True if a cluster could start a peer that runs a step, a search could find one, or one is awaited."""
+        if find_awaited_activity(activities, self.workers.values()):
+            return True
         return self.demand.may_find(step, activities) or bool(self._name_clusters(step, activities))
 
     def _name_clusters(self, step: StepRun, activities: Sequence[Activity]) -> list[str]:
@@ -148,8 +150,8 @@ class Dispatcher:
     def why_waiting(self) -> str:
         """The `waiting_reason` of the first step that has one."""
         reasons = (
-            waiting_reason(step, self.workers, self.names, self._name_clusters(step, self._activities[number]))
-            for number, step in self.steps.items()
+            waiting_reason(step, self.workers, self.names, self._name_clusters(step, activities), activities)
+            for step, activities in ((step, self._activities[number]) for number, step in self.steps.items())
         )
         return next(filter(None, reasons), "")
 

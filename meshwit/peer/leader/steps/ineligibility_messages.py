@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from meshwit.lang.offer import Activity
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
+from meshwit.peer.leader.steps.step_settings import join_requirements
 from meshwit.peer.leader.worker_peer import WorkerPeer
-from meshwit.requirements.expressions import Requirement, parse_requirement
+from meshwit.requirements.expressions import Every, Requirement, all_of
 
 PEERS_NAMED_MAX: Final = 8
 _NAME_CHARS_MAX: Final = 40
@@ -16,7 +18,7 @@ _LACKS_CHARS_MAX: Final = 400
 
 
 def explain_no_worker(
-    workers: Iterable[WorkerPeer],
+    workers: Collection[WorkerPeer],
     activities: Sequence[Activity],
     requirement: Requirement,
     left_out: Mapping[str, str],
@@ -28,6 +30,15 @@ def explain_no_worker(
         requirement: of the activities and the script.
         left_out: the reason for each peer, by name, as `eligible_workers` gave it.
     """
+    devices = [{each.id for each in workers if _can_run(each, activity)} for activity in activities]
+    if workers and len(activities) > 1 and not set.intersection(*devices):
+        if all(devices):
+            return _explain_conflict(workers, activities, devices)
+        culprit = activities[devices.index(set())]
+        of_others = [
+            each for each in _split(join_requirements(activities)) if each not in _split(join_requirements([culprit]))
+        ]
+        activities, requirement = [culprit], all_of(each for each in _split(requirement) if each not in of_others)
     local = any(each.local for each in activities)
     peers = {each.name: offered for each in workers if (each.home or not local) and (offered := each.offered)}
     message = explain_unmet_requirements(activities, requirement, peers)
@@ -36,6 +47,30 @@ def explain_no_worker(
     named = _name_work(activities)
     reasons = "; ".join(f"{name} {reason}" for name, reason in list(left_out.items())[:PEERS_NAMED_MAX])
     return f"no peer can run {named}: {reasons or 'there is no peer'}"
+
+
+def _split(requirement: Requirement) -> Sequence[Requirement]:
+    return requirement.parts if isinstance(requirement, Every) else (requirement,)
+
+
+def _can_run(worker: WorkerPeer, activity: Activity) -> bool:
+    """Whether a peer has an activity's controller and meets its own requirements."""
+    offered = worker.offered
+    has_code = not activity.forms or worker.has_controller(activity.controller)  # a called job has no forms
+    return has_code and (offered is None or join_requirements([activity]).met_by(offered))
+
+
+def _explain_conflict(
+    workers: Collection[WorkerPeer], activities: Sequence[Activity], devices: Sequence[set[PeerId]]
+) -> str:
+    """Say where each of the calls can run that no peer can run together; `devices` has the peers for each."""
+    places: dict[str, str] = {}
+    for activity, able in zip(activities, devices, strict=True):
+        if len(able) < len(workers):
+            names = [_sanitize_text(each.name, _NAME_CHARS_MAX) for each in workers if each.id in able]
+            places[activity.name] = ", ".join(names[:PEERS_NAMED_MAX])
+    listed = "; ".join(f"`{name}` runs on {names}" for name, names in places.items())
+    return f"no single peer can run all calls of this step: {listed}. A job that starts now schedules them separately"
 
 
 def explain_refusals(activities: Sequence[Activity], refusals: Mapping[str, str]) -> str:
@@ -74,7 +109,7 @@ def _culprit(activities: Sequence[Activity], peers: Mapping[str, Mapping[str, ob
     """The first activity no peer can run; the outermost if the cause is their combination or the script's
     requirement."""
     for one in activities:
-        own = parse_requirement(one.requires)
+        own = join_requirements([one])
         if not any(own.met_by(capabilities) for capabilities in peers.values()):
             return _name_work([one])
     return _name_work(activities)

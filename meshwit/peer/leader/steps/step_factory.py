@@ -12,7 +12,7 @@ from meshwit.lang.runtime.commands import CallCommand, StepCommand
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates, expected_works
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepRun
-from meshwit.peer.leader.steps.step_settings import StepSettings, call_settings, grid_settings
+from meshwit.peer.leader.steps.step_settings import StepSettings, call_settings, grid_settings, split_call_settings
 
 
 def activities_of(command: CallCommand | StepCommand) -> list[Activity]:
@@ -25,7 +25,10 @@ def activities_of(command: CallCommand | StepCommand) -> list[Activity]:
 def settings_of(command: CallCommand | StepCommand, defaults: StepSettings) -> StepSettings:
     """Settings of a command's step."""
     if isinstance(command, CallCommand):
-        settings = call_settings(command.call.activity, defaults)
+        if command.options is None or command.call.activity.local:
+            settings = call_settings(command.call.activity, defaults)
+        else:
+            settings = split_call_settings(command.call, command.options, defaults)
         return msgspec.structs.replace(settings, takes_columns=command.takes_columns)
     settings = grid_settings(activities_in(command.task), command.options, defaults)
     timeout_s = settings.timeout_s

@@ -118,6 +118,19 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
     )
 
 
+def split_call_settings(call: ir.Invoke, options: Any, defaults: StepSettings) -> StepSettings:
+    """Settings of a call in a split Grid step: it has the requirements, resources and limits of a whole item."""
+    of_item = grid_settings([call], options, defaults)
+    return msgspec.structs.replace(
+        call_settings(call.activity, defaults),
+        priority=of_item.priority,
+        requires=of_item.requires,
+        resources=of_item.resources,
+        timeout_s=of_item.timeout_s,
+        memory_max_bytes=of_item.memory_max_bytes,
+    )
+
+
 def stream_settings(
     calls: Sequence[ir.Invoke], needs: StreamNeeds, defaults: StepSettings, calling: CallerContext | None = None
 ) -> StepSettings:
