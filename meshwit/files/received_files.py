@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
+import os
 import re
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from meshwit.blob import Blob
+from meshwit.files.file_names import is_valid_name
 from meshwit.system import SYSTEM
 
 SentFile: TypeAlias = bytes | Blob | tuple[str, str]
@@ -48,9 +52,25 @@ def sent_content(files: dict[str, SentFile], path: str) -> bytes | Blob:
     raise PermissionError(f'"{path}" was not sent with this task')
 
 
+def name_sent_file(path: str) -> str:
+    """The last part of a path from any system."""
+    return re.split(r"[/\\]", path)[-1]
+
+
 def place_copy(content: bytes | Blob, path: str, folder: Path) -> Path:
-    """Put sent content into a folder, under a name that ends like the original. Raises OSError."""
-    file = folder / ("_" + _UNPORTABLE.sub("_", re.split(r"[/\\]", path)[-1])[-60:])
+    """Put sent content below a folder under its own name, or a similar one if this system refuses that.
+
+    Each path gets a subfolder, since files of different folders may share a name. Raises OSError.
+    """
+    name, folder = name_sent_file(path), folder / hashlib.sha256(path.encode(errors="surrogatepass")).hexdigest()[:16]
+    folder.mkdir(exist_ok=True)
+    with suppress(OSError, UnicodeError):  # the name is too long for this disk, or not in its encoding
+        if is_valid_name(os.fsencode(name)):
+            return _write_copy(content, folder / name)
+    return _write_copy(content, folder / ("_" + _UNPORTABLE.sub("_", name)[-60:]))
+
+
+def _write_copy(content: bytes | Blob, file: Path) -> Path:
     file.unlink(missing_ok=True)
     if isinstance(content, bytes):
         file.write_bytes(content)

@@ -16,7 +16,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.access_log import FileAccess
 from meshwit.files.overwrite_protection import RunStart
-from meshwit.files.received_files import STAND_IN_ROOT, SentFile, UnsentPathError, place_copy, sent_content
+from meshwit.files.received_files import (
+    STAND_IN_ROOT,
+    SentFile,
+    UnsentPathError,
+    name_sent_file,
+    place_copy,
+    sent_content,
+)
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 
@@ -52,7 +59,7 @@ class Context:
         takes_columns: the result goes straight to a leader that decodes a `ColumnTable` as a MapCollection.
         device: the name of this device; `is_remote` if another one leads the job.
         job, title: the job's id, and its title or name, on the device that leads it.
-        is_effect: the current activity is declared as an `effect`.
+        is_effect: the current activity is declared as an `effect`; `reads_one_file` if it declares `reads`.
         variables: the environment that the caller of `meshwit each` shares with this device.
         view_access: the fields of the step's `ViewAccess`, if its programs can have a file view.
         run_request, run_reply: of the current task's program, if the leader prepares and finishes the run.
@@ -88,7 +95,7 @@ class Context:
         self.sent_files: dict[str, SentFile] | None = None
         self.takes_columns = self.plain_results = self.is_remote = self.may_run_programs = False
         self.device = self.job = self.title = ""
-        self.is_effect = False
+        self.is_effect = self.reads_one_file = False
         self.variables: dict[str, str] = {}
         self.view_access: Any = None
         self.run_request: object = None
@@ -150,14 +157,21 @@ class Context:
                 raise UnsentPathError(unsent.decode(errors="replace"))
 
     def inside_roots(self, path: str) -> Path:
-        """`resolve` a path, and record it as written if the activity is an `effect`, otherwise as read."""
+        """`resolve` a path, and record it as written if the activity is an `effect`, otherwise as read.
+
+        For an activity that declares `reads`, the result has the name that the script gave, on every device.
+        """
         if self.sent_files is not None:
-            self.record(FileAccess.READ, path)
-            return place_copy(sent_content(self.sent_files, path), path, self.scratch)
+            file = copy_sent_file(self, path)
+            if file.name != name_sent_file(path):
+                self.warn("file-renamed", f'this device cannot store its name, so the activity got "{file.name}"', path)
+            return file
         file = self.resolve(path)
         self.record(FileAccess.OPEN, file)
         if self.is_effect:
             find_job_files(self).note_unrecorded(file)
+        elif self.reads_one_file and os.path.islink(link := os.path.join(self.roots[0], path)):
+            return Path(_real_path(os.path.dirname(link)), os.path.basename(link))
         return file
 
     def plain_file(self, path: str) -> tuple[str, int] | None:
@@ -207,6 +221,12 @@ class InlineContext(Context):
 
     def __getattr__(self, name: str) -> NoReturn:
         raise AttributeError("an inline or light activity can use only `warn` of its Context")
+
+
+def copy_sent_file(context: Context, path: str) -> Path:
+    """Record that a file which was sent with the task is read, and return a copy of it."""
+    context.record(FileAccess.READ, path)
+    return place_copy(sent_content(context.sent_files or {}, path), path, context.scratch)
 
 
 def find_job_files(context: Context) -> undoable_files.UndoableFiles:

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
-_SPECIAL_ON_WINDOWS: Final = re.compile(rb'(?i)[\x00-\x1f\\<>:"|?*]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)')
+from meshwit.files.file_names import is_valid_name
+
 _CHUNK_BYTES: Final = 1 << 20
 CACHE_FOLDER: Final = "__pycache__"
 """Never exchanged with other devices: every Python process would change the same files."""
@@ -26,9 +27,8 @@ def join_inside(folder: Path, path: bytes) -> Path:
 
 def check_inside(path: bytes) -> None:
     """Raise ValueError if a relative path leaves its folder, or is not a valid name on this system."""
-    for part in path.split(b"/"):
-        if part in (b"", b".", b"..") or b"\0" in part or (os.sep == "\\" and _SPECIAL_ON_WINDOWS.search(part)):
-            raise ValueError(f"{display_path(path)} is not a valid path inside the folder")
+    if not all(map(is_valid_name, path.split(b"/"))):
+        raise ValueError(f"{display_path(path)} is not a valid path inside the folder")
 
 
 def parents(path: bytes) -> Iterator[bytes]:

@@ -294,11 +294,11 @@ class WorkerEnvironment(Codec):
         code = self.registry.implementations[self.registry.offer.activities[activity].name, form]
         function, at, context = code.function, code.context_at, context or self.context
         if at is not None:
-            inner, is_effect = function, self.registry.offer.activities[activity].effect
+            inner, declared = function, self.registry.offer.activities[activity]
 
             def function(*values: Any) -> Any:
                 leave_scratch()
-                context.is_effect = is_effect
+                context.is_effect, context.reads_one_file = declared.effect, bool(declared.reads)
                 return inner(*values[:at], context, *values[at:])
 
         if code.returns is None or (context.for_program and activity == "Python.Call"):  # a caller takes any value

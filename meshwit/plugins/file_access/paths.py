@@ -17,7 +17,7 @@ from meshwit.files.media_types import media_type_of
 from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, name_aside, name_original
 from meshwit.files.received_files import sent_content
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.context import Context, find_job_files
+from meshwit.plugins.context import Context, copy_sent_file, find_job_files
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Handles a file that is about to be overwritten; True if it has reported what happens to it."""
@@ -71,7 +71,7 @@ def existing_file(context: Context, path: str, access: FileAccess = FileAccess.R
         FileNotFoundError: there is none.
     """
     if context.sent_files is not None:
-        return context.inside_roots(path)
+        return copy_sent_file(context, path)
     file = find_path(context, path)
     if file.is_file():
         context.record(access, file)
