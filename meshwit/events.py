@@ -270,11 +270,13 @@ class ItemFailed(Event, frozen=True, tag="item-failed"):
 
     Attributes:
         repeated: it failed under an earlier leader, whose followers know of it.
+        ends_step: it is not skipped. Its step fails, which the script may handle.
     """
 
     failure: Failure
     retried: bool
     repeated: bool = False
+    ends_step: bool = False
 
 
 class WorkerDied(Event, frozen=True, tag="worker-died"):

@@ -380,7 +380,10 @@ export function jobView(redraw, shared, id, place) {
             ),
           ),
           cause.text ? h('pre', null, cause.text) : null,
-          ['failed', 'completed'].includes(view.state) && cause.skipped.size && !isResolved() && !view.program
+          (view.state === 'failed' || (view.state === 'completed' && view.failed)) &&
+          cause.skipped.size &&
+          !isResolved() &&
+          !view.program
             ? h(
                 'p.actions',
                 null,

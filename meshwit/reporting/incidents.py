@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
@@ -56,6 +56,8 @@ class JobIncidents:
     def __init__(self) -> None:
         self.skipped: list[Failure] = []
         self.skipped_count = 0
+        self._step_failures: deque[Failure] = deque(maxlen=KEPT_MAX)
+        """Items that made their steps fail. Only the one that ends the job is listed: the script handled the others."""
         self._epoch = 0
         self._reported: dict[object, Counter[int]] = {}
         """How often each leader, by epoch, reported a skipped item."""
@@ -88,10 +90,16 @@ class JobIncidents:
                     self.retried_items.setdefault(failure.peer, []).append(failure)
             case events.ItemFailed() if self._was_reported(event):
                 pass
+            case events.ItemFailed(failure=failure, ends_step=True):
+                self._step_failures.append(failure)
             case events.ItemFailed(failure=failure):
-                self.skipped_count += 1
-                if len(self.skipped) < KEPT_MAX:
-                    self.skipped.append(failure)
+                self._add_skipped(failure)
+            case events.JobFailed(failure=failure):
+                for each in self._step_failures:
+                    if _is_same_item(each, failure):
+                        self._add_skipped(each)
+                        break
+                self._step_failures.clear()
             case events.Printed(text=text) if event.code != LOG_CODE:
                 self.notes_count += 1
                 if len(self.notes) < NOTES_MAX:
@@ -119,6 +127,11 @@ class JobIncidents:
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):
                 self.left_out |= {(name, activity): reason for name, reason in peers.items()}
+
+    def _add_skipped(self, failure: Failure) -> None:
+        self.skipped_count += 1
+        if len(self.skipped) < KEPT_MAX:
+            self.skipped.append(failure)
 
     def _was_reported(self, event: events.ItemFailed) -> bool:
         """Count a skipped item; True if an earlier leader reported it. Each new leader replays the script."""

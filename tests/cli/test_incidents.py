@@ -237,3 +237,23 @@ def test_stale_files_are_reported_if_script_reads_results(cli, script):
     }"""
     run = "run", script(text), "--here", "--root", ".", "--json", "--count"
     assert [json.loads(cli(*run, count).stdout)["older_files"] for count in "32"] == [[], ["web/2.txt"]]
+
+
+@pytest.mark.parametrize("step", ["Grid.ForEach(i in [1, 0])", "Grid.Sum(i in [1, 0], ProcessingOptions(Retries: 1))"])
+def test_handled_failure_is_not_skipped_and_leaves_no_folder(cli, script, tmp_path, step):
+    text = f'Job:Main() {{ Try {{ Return({step} => Int(2 / i)); }} Catch {{ Trace("handled"); }} }}'
+    done = cli("run", script(text), "--here", "--workers", "1", "--json")
+    report = json.loads(done.stdout)
+    assert (report["state"], report["trace"], report["skipped"], report["partial"]) == (
+        "completed",
+        ["handled"],
+        [],
+        {},
+    )
+    assert "skipped" not in done.stderr and not list(tmp_path.rglob("*.partial"))
+
+
+def test_only_the_failure_that_ends_the_job_is_listed():
+    handled, fatal = (msgspec.structs.replace(failed(item), ends_step=True) for item in (1, 2))
+    noted = incidents(handled, failed(3), fatal, events.JobFailed(at=0.0, failure=fatal.failure))
+    assert [each["item"] for each in noted.json()["skipped"]] == [3, 2]

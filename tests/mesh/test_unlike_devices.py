@@ -174,7 +174,7 @@ def test_other_device_runs_what_the_submitter_lacks(pair):
         Object:labels = Grid.ForEach(p in ["a.txt", "b.txt"]) => Net.Label(p);
     """
     report = run(laptop, body, "Job:Twice(Int:i) { Return(Net.Infer(Net.Infer(i))); }")
-    labels = [label.lstrip("_") for label in report["variables"].pop("labels")]
+    labels = report["variables"].pop("labels")
     assert report["variables"] == {"grid": [100, 200], "call": 30, "quick": [40, 15], "called": [100, 200]}
     assert (labels, report["warnings"]) == (["a.txt:aa", "b.txt:bb"], [])
 
@@ -261,3 +261,20 @@ def test_standby_replays_calls_that_it_cannot_run(tmp_path, submitter):
         gate.touch()
         outcome = json.loads(standby.run_ok("result", job, "--wait", "--json", patience_s=PATIENCE_S))
         assert outcome["variables"] == {"both": [11, 21], "called": [10, 20], "waited": 0}
+
+
+def test_handled_failure_is_not_listed_as_skipped(pair):
+    laptop, _ = pair
+    report = run(laptop, 'Try { Grid.ForEach(i in [1, 0]) => Net.Infer(2 / i); } Catch { Trace("handled"); }')
+    listed = wait_for(lambda: (job := laptop.job(report["id"]))["state"] == "completed" and job, "it ends", laptop)
+    assert (report["trace"], report["skipped"], listed["failed"]) == (["handled"], [], 0)
+    assert not list(laptop.folder.rglob("*.partial"))
+
+
+def test_scheduled_job_is_split_when_it_starts(pair):
+    laptop, _ = pair
+    first = run(laptop, "Return(1);")["id"]
+    script = write(laptop, "Object:both = Grid.ForEach(i in [1, 2]) => Net.Scale(Camera.Take(i));")
+    job = laptop.run_ok("run", script, "--after", first).strip()
+    outcome = json.loads(laptop.run_ok("result", job, "--wait", "--json", patience_s=PATIENCE_S))
+    assert outcome["variables"] == {"both": [20, 30]}

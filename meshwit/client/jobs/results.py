@@ -2,7 +2,8 @@
 
 Results are the variables of the job's outer block, without its parameters, and the values that `Return` sent. Values
 that hold blobs are written to files (`result_files.py`), the others are text. Items that a Grid step had finished when
-its job failed or was cancelled are kept too: their files and values go to `<name>.partial/`.
+its job failed or was cancelled are kept too: their files and values go to `<name>.partial/`. A completed job
+has handled the failures of its steps, and needs no such folder.
 """
 
 from __future__ import annotations
@@ -92,12 +93,12 @@ def collect(
         )
     errors = [error for one in (*variables, returned) if one and one.files for error in one.files.errors]
     partial: dict[Path, int] = {}
-    for name, items in outcome.partial.items():
+    complete = outcome.state is JobState.COMPLETED
+    for name, items in () if complete else outcome.partial.items():
         if items and (not only or name in only):
             folder = out / f"{_file_stem(name)}{PARTIAL}"
             errors += _write_partial(folder, items, owner)
             partial[folder] = len(items)
-    complete = outcome.state is JobState.COMPLETED
     stale = tuple(folder for name in names if complete and (folder := out / f"{_file_stem(name)}{PARTIAL}").is_dir())
     empty = (out / one.name for one in variables if type(one.value) is list and not one.value)
     emptied = tuple(filter(contains_results, empty))

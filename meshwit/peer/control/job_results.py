@@ -9,7 +9,7 @@ from typing import Any, Final
 from meshwit.codec import Codec
 from meshwit.lang.value_files import count_digits, file_stem, find_blobs
 from meshwit.lang.value_text import short_text
-from meshwit.outcome import Outcome
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.job_control import ignore_event
 from meshwit.peer.control.job_messages import RETURNED
@@ -65,7 +65,8 @@ def result_views(outcome: Outcome, *, only_files: bool = False, files_max: int =
     has_files = {next(find_blobs(value), None) is not None for value in given if len(given) > 1}
     if len(has_files) == 2:  # files stand for a whole value, and would hide the others
         returned = {f"{RETURNED} {place}": value for place, value in enumerate(given, 1)}
-    unfinished = {f"{name} (unfinished)": items for name, items in outcome.partial.items()}
+    partial = {} if outcome.state is JobState.COMPLETED else outcome.partial
+    unfinished = {f"{name} (unfinished)": items for name, items in partial.items()}
     named = {**outcome.variables, **returned, **unfinished}
     if only_files:
         named = {name: value for name, value in named.items() if _begins_with_files(value)}

@@ -329,7 +329,8 @@ class JobLeader(Leader):
     def counted(self) -> JobAccount:
         """Items of all Grid steps that are over."""
         summary = self.times.summarize() if self.times and self.state is JobState.COMPLETED else ""
-        return replace(self._reporter.counted, time_summary=summary)
+        failed = self._reporter.failed + (self._reporter.fatal if self.state is JobState.FAILED else 0)
+        return replace(self._reporter.counted, failed=failed, time_summary=summary)
 
     def partial(self) -> dict[str, dict[int, Any]]:
         """Results of unfinished Grid steps: by variable or line, then by item."""

@@ -46,7 +46,8 @@ class ProgressReporter:
         due: time of the next report of progress.
         explanations: the latest Grid steps by their place in the job, to explain where items ran.
         total: items of all Grid steps that are over; `done` of them are finished, `done_by` by the names of peers, and
-            `failed` have no result.
+            `failed` were skipped.
+        fatal: the items that made the latest failed step fail; they only count if the job fails.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class ProgressReporter:
     ) -> None:
         self.due: float | None = None
         self.explanations: dict[int, StepRun] = {}
-        self.done = self.total = self.failed = 0
+        self.done = self.total = self.failed = self.fatal = 0
         self.done_by: Counter[str] = Counter()
         self._calls_by: Counter[str] = Counter()
         self._script = script
@@ -146,8 +147,10 @@ class ProgressReporter:
         """Report a failed item of a Grid step; `peer` is the name of the one that ran it."""
         if not (step.single or step.settings.grouping):
             failure = step.failure(item, fault, peer)
-            at = self._elapsed(now)
-            self._notify(events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated))
+            at, ends_step = self._elapsed(now), not (retried or step.settings.skip_failed)
+            self._notify(
+                events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated, ends_step=ends_step)
+            )
 
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
@@ -158,7 +161,11 @@ class ProgressReporter:
             self._over.append(step)
             self.done += step.shown(step.done)
             self.total += step.shown(step.total)
-            self.failed += 0 if step.settings.grouping else step.failed
+            failed = 0 if step.settings.grouping else step.failed
+            if step.settings.skip_failed:
+                self.failed += failed
+            elif failed:
+                self.fatal = failed
             self.done_by.update(done_by)
 
     @property
