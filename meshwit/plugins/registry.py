@@ -180,6 +180,20 @@ class Registry:
                     found.setdefault(one.controller, {})[PROGRAM + program] = True
         return found
 
+    def list_type_owners(self, names: Iterable[str]) -> list[str]:
+        """The controllers that declare these types, the types of their items, and those of the fields of records."""
+        owners: dict[str, None] = {}
+        pending = list(names)
+        for name in pending:
+            kind = self.offer.types.get(name)
+            if isinstance(kind, CollectionType):
+                kind = kind.element_type
+            if kind is not None:
+                owners[self.owners[f"type {kind.name}"]] = None
+            if isinstance(kind, StructType):
+                pending += sorted({member.type for member in kind.members.values()}.difference(pending))
+        return list(owners)
+
     def wire_types(self) -> list[WireType]:
         """The encodings of all types between processes."""
         return [kind.wire for kind in self.offer.types.values() if kind.wire is not None]

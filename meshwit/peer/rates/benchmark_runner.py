@@ -123,10 +123,7 @@ def _build_setup(registry: Registry, benchmark: Benchmark) -> dict[str, Any]:
 
 def _controllers(registry: Registry, own: str, kinds: Sequence[str]) -> list[str]:
     """The controllers that a call needs: its own, and those of its argument and result types."""
-    owners = registry.owners
-    wanted = [owners.get("type Int"), own]
-    wanted += [owners.get(f"type {kind}") or owners.get(f"type {kind.removesuffix('Collection')}") for kind in kinds]
-    return list(dict.fromkeys(one for one in wanted if one is not None))
+    return list(dict.fromkeys([*registry.list_type_owners(["Int"]), own, *registry.list_type_owners(kinds)]))
 
 
 @asynccontextmanager

@@ -257,10 +257,7 @@ class StepAdmission:
                 raise StepRefusedError(f"{name} runs only on the device that leads the job")
             controllers[owners[activity.name]] = None
             types |= {*(parameter.type for parameter in signature.parameters), signature.returns or "Object"}
-        for kind in sorted(types):
-            owner = owners.get(f"type {kind}") or owners.get(f"type {kind.removesuffix('Collection')}")
-            if owner is not None:
-                controllers[owner] = None
+        controllers |= dict.fromkeys(self._registry.list_type_owners(sorted(types)))
         if reason := self._package_change(list(controllers)):
             raise StepRefusedError(reason)
         called = [offer.activities[name] for name, _ in calls]
