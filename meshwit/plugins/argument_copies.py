@@ -10,7 +10,8 @@ import copy
 import dataclasses
 import sys
 import uuid
-from collections.abc import Callable, Sequence
+import weakref
+from collections.abc import Callable, Iterable, Sequence
 from functools import wraps
 from itertools import chain, repeat
 from typing import Any, Final, TypeAlias
@@ -19,10 +20,11 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.codec import DEPTH_MAX, ITEMS_MAX, ItemStream
-from meshwit.lang.offer import Parameter, Role
+from meshwit.lang.offer import Form, Parameter, Role
 from meshwit.lang.value_conversion import find_wire_type
 from meshwit.lang.value_files import SCALAR_TYPES
 from meshwit.plugins.array_copies import copy_array
+from meshwit.plugins.controller import Implementation
 
 _Function: TypeAlias = Callable[..., Any]
 
@@ -32,9 +34,26 @@ _IMMUTABLE_NAMES: Final = frozenset(
     | {"Bool", "String", "Guid", "DateTime", "DateTimeOffset", "TimeSpan", "Blob"}
 )
 """The script types of those classes."""
+_REMEMBERED_ITEMS_MIN: Final = 32
+"""Remembering smaller collections would take more memory than they do."""
+_examined: Final[dict[int, dict[int, _Function | None]]] = {}
+"""For the id of each value that `expect_copies` was given, the shortcuts of the collections in it."""
 
 
-def with_copied_arguments(function: _Function, parameters: Sequence[Parameter], context_at: int | None) -> _Function:
+def protect_arguments(code: Implementation, form: Form) -> Implementation:
+    """Return the same code, but none of its functions can change a value of the script."""
+    if not code.copy_arguments:
+        return code
+    work = code.work
+    return msgspec.structs.replace(
+        code,
+        function=_with_copies(code.function, form.parameters, code.context_at),
+        prepare=code.prepare and _with_copies(code.prepare, form.parameters, context_at=0),
+        work=work and (lambda *values: work(*map(_copy_for_reading, values))),
+    )
+
+
+def _with_copies(function: _Function, parameters: Sequence[Parameter], context_at: int | None) -> _Function:
     """Wrap the function of an activity, unless all its parameters are immutable.
 
     Args:
@@ -72,18 +91,30 @@ def _copy_flat_list(value: Any) -> Any:
     return value.copy() if type(value) is list else copy_value(value)
 
 
+def expect_copies(values: Iterable[Any], owner: object) -> None:
+    """Prepare to copy these values many times while `owner` exists: their collections are then examined only once."""
+    fresh = {id(value): value for value in values if type(value) not in _IMMUTABLE and id(value) not in _examined}
+    _examined.update({key: {} for key in fresh})
+    weakref.finalize(owner, _forget, fresh).atexit = False  # which also keeps the ids from being reused
+
+
+def _forget(keys: Iterable[int]) -> None:
+    for key in keys:
+        del _examined[key]
+
+
 def copy_value(value: Any) -> Any:
     """Return an equal value that shares nothing mutable with this one, or between its own parts.
 
     Raises:
         ValueError: it is too large or too deep to be sent to a worker, too.
     """
-    return _Copying(copy_array).copy(value, 0)
+    return _Copying(copy_array, _examined.get(id(value))).copy(value, 0)
 
 
-def copy_for_reading(value: Any) -> Any:
+def _copy_for_reading(value: Any) -> Any:
     """As `copy_value`, but arrays become read-only views, which cost nothing."""
-    return _Copying(_view_read_only).copy(value, 0)
+    return _Copying(_view_read_only, None).copy(value, 0)
 
 
 def _view_read_only(array: Any) -> Any:
@@ -92,13 +123,28 @@ def _view_read_only(array: Any) -> Any:
     return view
 
 
+def _find_shortcut(collection: Any) -> _Function | None:
+    """A function that copies a list, tuple or dict without looking at its items; None if they are nested."""
+    items = collection.values() if type(collection) is dict else collection
+    kinds = set(map(type, items))
+    if kinds <= _IMMUTABLE or (kinds == {tuple} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(items)))):
+        return copy.copy
+    if type(collection) is list and kinds in ({dict}, {list}):
+        cells = chain.from_iterable(map(dict.values, items) if dict in kinds else items)
+        if _IMMUTABLE.issuperset(map(type, cells)):
+            copy_row: _Function = dict.copy if dict in kinds else list.copy
+            return lambda rows: list(map(copy_row, rows))
+    return None
+
+
 class _Copying:
-    """Copies one value."""
+    """Copies one value. `shortcuts` remembers those of its collections by id, unless it is None."""
 
-    __slots__ = ("_copy_array", "_count")
+    __slots__ = ("_copy_array", "_count", "_shortcuts")
 
-    def __init__(self, copy_array: _Function) -> None:
+    def __init__(self, copy_array: _Function, shortcuts: dict[int, _Function | None] | None) -> None:
         self._copy_array = copy_array
+        self._shortcuts = shortcuts
         self._count = 0
 
     def copy(self, value: Any, depth: int) -> Any:
@@ -108,27 +154,26 @@ class _Copying:
         self._count += 1
         if depth > DEPTH_MAX or self._count > ITEMS_MAX:
             raise ValueError(f"an argument is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
-        if kind is list:
-            return self._copy_items(value, depth)
-        if kind is tuple:
-            return tuple(self._copy_items(value, depth))
-        if kind is dict:
-            return dict(zip(value, self._copy_items(list(value.values()), depth), strict=True))
+        if kind is list or kind is tuple or kind is dict:
+            return self._copy_collection(value, depth)
         if kind is getattr(sys.modules.get("numpy"), "ndarray", None):
             return self._copy_array(value)
         if kind is ItemStream:
             return ItemStream(value.items, lambda item: copy_value(value.decode(item)))
         return self._copy_object(value, depth)
 
-    def _copy_items(self, items: Sequence[Any], depth: int) -> list[Any]:
-        kinds = set(map(type, items))
-        if kinds <= _IMMUTABLE:
-            return list(items)
-        if kinds == {tuple} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(items))):
-            return list(items)
-        if kinds == {dict} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(map(dict.values, items)))):
-            return list(map(dict.copy, items))
-        return [self.copy(item, depth + 1) for item in items]
+    def _copy_collection(self, value: Any, depth: int) -> Any:
+        if self._shortcuts is None or len(value) < _REMEMBERED_ITEMS_MIN:
+            shortcut = _find_shortcut(value)
+        elif id(value) in self._shortcuts:
+            shortcut = self._shortcuts[id(value)]
+        else:
+            shortcut = self._shortcuts[id(value)] = _find_shortcut(value)
+        if shortcut is not None:
+            return shortcut(value)
+        if type(value) is dict:
+            return {name: self.copy(item, depth + 1) for name, item in value.items()}
+        return type(value)([self.copy(item, depth + 1) for item in value])
 
     def _copy_object(self, value: Any, depth: int) -> Any:
         """`copy.deepcopy` is the last choice, since it would copy the large arrays in an object."""
@@ -139,7 +184,8 @@ class _Copying:
                 value, [each.name for each in dataclasses.fields(value)], object.__setattr__, depth
             )
         if (wire := find_wire_type(type(value))) is not None:
-            return wire.decode(self.copy(wire.encode(value), depth + 1))
+            # The encoded form is new each time, so the ids in it mean nothing.
+            return wire.decode(_Copying(self._copy_array, None).copy(wire.encode(value), depth + 1))
         try:
             return copy.deepcopy(value)
         except TypeError:  # a handle, such as a connection, which only inline activities can pass to each other

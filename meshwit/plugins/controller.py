@@ -26,15 +26,11 @@ from meshwit.lang.offer import Activity, Form, Gives, Operator, Parameter, Role,
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import is_installed
 from meshwit.plugins.annotations import Script, Takes, read_annotation
-from meshwit.plugins.argument_copies import copy_for_reading, with_copied_arguments
 from meshwit.plugins.context import Context
 from meshwit.plugins.requires import expressions_of, join_expressions
 from meshwit.requirements.resources import NamedResources, parse_resources
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-OWN = "meshwit.plugins."
-"""Controllers that ship with meshwit. Their results have the declared types, and they never change their arguments."""
 
 
 class Declared(msgspec.Struct, frozen=True):
@@ -218,6 +214,7 @@ class Implementation(msgspec.Struct, frozen=True):
     work: Callable[..., float] | None = None
     benchmark: Callable[[], Sequence[Any]] | None = None
     prepare: Callable[..., Sequence[Any]] | None = None
+    copy_arguments: bool = True
 
     @property
     def takes_context(self) -> bool:
@@ -273,9 +270,9 @@ def read_controller(
         activities[name] = made
         required.setdefault(name, []).extend((note.properties.get("requires", ""), *expressions_of(method)))
         index = len(made.forms) - 1
-        code = Implementation(method, context_at, form.returns, note.work, note.benchmark, note.prepare)
-        is_trusted = cls.__module__.startswith(OWN) or not note.copy_arguments
-        implementations[name, index] = code if is_trusted else _protect_arguments(code, form)
+        implementations[name, index] = Implementation(
+            method, context_at, form.returns, note.work, note.benchmark, note.prepare, note.copy_arguments
+        )
         aliases.update(dict.fromkeys(note.aliases, name))
         if note.operator:
             left, right = form.parameters[0].type, form.parameters[1].type
@@ -283,17 +280,6 @@ def read_controller(
     of_all = expressions_of(cls)
     found = [_add_requirements(made, required[name], of_all) for name, made in activities.items()]
     return found, implementations, aliases, operators
-
-
-def _protect_arguments(code: Implementation, form: Form) -> Implementation:
-    """The same code, but none of its functions can change a value of the script."""
-    work = code.work
-    return msgspec.structs.replace(
-        code,
-        function=with_copied_arguments(code.function, form.parameters, code.context_at),
-        prepare=code.prepare and with_copied_arguments(code.prepare, form.parameters, context_at=0),
-        work=work and (lambda *values: work(*map(copy_for_reading, values))),
-    )
 
 
 def _check_resources(name: str, properties: dict[str, Any]) -> None:

@@ -15,8 +15,8 @@ from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.lang.value_conversion import WIRE_TYPES
+from meshwit.plugins.argument_copies import protect_arguments
 from meshwit.plugins.context import InlineContext
-from meshwit.plugins.controller import OWN as OWN
 from meshwit.plugins.controller import Controller, Implementation, read_controller
 from meshwit.plugins.packages import ControllerPackage, installed_packages, package_of
 from meshwit.plugins.programs.locations import command_of
@@ -24,6 +24,9 @@ from meshwit.plugins.requires import programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
 from meshwit.requirements.installed_programs import PROGRAM
 from meshwit.version import JOB_PROTOCOL
+
+OWN = "meshwit.plugins."
+"""Controllers that ship with meshwit. Their results have the declared types, and they never change their arguments."""
 
 
 class ControllerClash(Exception):  # noqa: N818 - the name says it
@@ -259,6 +262,10 @@ def untyped_text(reference: str, types: Mapping[str, str]) -> str:
 def _read(controller: Controller, known: Container[int]) -> _Part:
     """Read a controller; `known` are ids of types that others have. Raises TypeError."""
     activities, implementations, aliases, symbols = read_controller(controller)
+    if not reference_of(controller).startswith(OWN):
+        for one in activities:
+            for index, form in enumerate(one.forms):
+                implementations[one.name, index] = protect_arguments(implementations[one.name, index], form)
     types = list(controller.types)
     for kind in _records_of(controller):
         if id(kind) not in known and kind not in types:

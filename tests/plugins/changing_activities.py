@@ -79,7 +79,7 @@ KINDS = {
     "Nested": ("Array", lambda chance: [numbers(chance), [[1], "a"], 2]),
     "Flat": ("Map", row),
     "Deep": ("Map", lambda chance: {"inner": {"values": numbers(chance)}, "pixels": np.arange(6, dtype="u1")}),
-    "Table": ("MapCollection", lambda chance: [row(chance) for _ in range(3)]),
+    "Table": ("MapCollection", lambda chance: [row(chance) for _ in range(chance.choice([3, 40]))]),
     "Ragged": ("MapCollection", lambda chance: [row(chance), {"values": numbers(chance)}]),
     "Pair": ("Tuple", lambda chance: (1, numbers(chance))),
     "Pairs": ("TupleCollection", lambda chance: [("a", 1), ("b", numbers(chance))]),

@@ -2,6 +2,7 @@
 
 import gc
 import os
+import sys
 import threading
 
 import numpy as np
@@ -13,7 +14,7 @@ from meshwit.lang.control import Control
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.plugins import Context, Controller, Double, DoubleCollection, Int, Object, activity, composite
 from meshwit.plugins.annotations import Body, Each
-from meshwit.plugins.argument_copies import copy_value
+from meshwit.plugins.argument_copies import copy_value, expect_copies
 from meshwit.plugins.array_copies import copy_array
 from meshwit.plugins.matrices import Matrix
 from meshwit.plugins.python import Python
@@ -94,6 +95,25 @@ def test_a_python_function_cannot_change_a_variable(tmp_path):
     values = [1, 2]
     assert Python().Call(Context(None, [], tmp_path, functions=None), "heapq:heappop", [values]) == 1
     assert values == [1, 2]
+
+
+def test_a_value_that_is_copied_often_is_released_with_its_step():
+    def step():
+        pass
+
+    def make():
+        return {"rows": [{"n": n} for n in range(50)], "grid": [[n] for n in range(50)], "mixed": [[[0]], *range(50)]}
+
+    value = make()
+    references = sys.getrefcount(value)
+    expect_copies([value], owner=step)
+    for _ in range(3):
+        copy = copy_value(value)
+        assert copy == make()
+        for part in (copy["rows"][1], copy["grid"][1], copy["mixed"][0][0]):
+            part.clear()
+    del step
+    assert sys.getrefcount(value) == references
 
 
 def test_a_handle_is_passed_as_it_is():

@@ -33,6 +33,7 @@ from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.task_wrappers import load_wrapped
+from meshwit.plugins.argument_copies import expect_copies
 from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, are_compatible, first_package_change, package_of
@@ -402,5 +403,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     CallLoading.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
     function = THREADS.limit_threads(function, setup.get("cores", 0))
     if calling is None:
-        return _workshop.with_environment(CallerEnvironment(**setup.get("surroundings", {})), function)
+        function = _workshop.with_environment(CallerEnvironment(**setup.get("surroundings", {})), function)
+        expect_copies(sent["captured"], owner=function)
+        return function
     return _workshop.with_caller_state(calling, function)
