@@ -11,9 +11,11 @@ from typing import Any
 import psutil
 import pytest
 
-from tests.mesh.devices import wait_until_all_know
+from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.mesh.job_sites import WORK, ItemLog, install
+from tests.mesh.test_unlike_devices import LAB
 from tests.netlab import require_netlab
+from tests.plugins import test_installed
 from tests.released.members import Member, members
 from tests.released.releases import TODAY, environment
 
@@ -147,3 +149,27 @@ def test_a_release_is_left_out_only_of_activities_that_it_lacks(released: Path, 
         lacks_them = not (released / "meshwit/plugins/charts").exists()
         assert ("has no controller meshwit.plugins.charts" in done.stderr) is lacks_them
         assert ("has no activity Text.Groups" in done.stderr) is lacks_them
+
+
+@pytest.mark.long
+def test_release_works_for_a_split_step_but_does_not_store_its_job(released: Path, tmp_path: Path) -> None:
+    """It would replay the step as whole tasks, which no device can run."""
+    require_netlab()
+    (site := tmp_path / "site").mkdir()
+    test_installed.install(site, "lab", LAB)
+    script = tmp_path / "nested.wit"
+    with members(tmp_path, {"old": released, "new": TODAY}, site) as (old, new):
+        old.up("--new", "--slots", "1", "--property", "site=lab")
+        old.wait_until_up()
+        new.up("--slots", "1", "--invite", old.asked("invite", "--token")["text"])
+        wait_until_all_know([old, new])
+        wait_for(lambda: new.get("controllers"), "the old peer is a worker", new)
+        outcomes = []
+        for outer in ("Outside", "Inside"):
+            script.write_text(f"Job:Main() {{ Return(Grid.ForEach(i in [1, 2]) => Lab.{outer}(Lab.Inside(i))); }}")
+            outcomes.append(new.asked("run", str(script)))
+        assert [each["returned"] for each in outcomes] == [[[3, 5]], [[4, 8]]]
+        new.stop()
+        split, whole = (each["id"] for each in outcomes)
+        assert old.asked("result", whole)["returned"] == [[4, 8]]
+        assert old.run("result", split).returncode != 0

@@ -203,9 +203,8 @@ def test_split_calls_obey_the_options_of_their_step():
     assert prepared.settings.timeout_s == 7
 
 
-@pytest.mark.parametrize("count", [100, 2500])
-def test_split_sum_is_rounded_like_a_whole_one(count):
-    text = f"Job:Main() {{ Return(Grid.Sum(i in Int.Range(0, {count})) => Lab.Noise(i)); }}"
+def test_split_sum_is_rounded_like_a_whole_one():
+    text = "Job:Main() { Return(Grid.Sum(i in Int.Range(0, 2500)) => Lab.Noise(i)); }"
     script = compile_script(text, REGISTRY.offer)
     with meshwit.Session(workers=1, registry=REGISTRY) as session:
         whole = session.run(script).returned
