@@ -278,3 +278,18 @@ def test_scheduled_job_is_split_when_it_starts(pair):
     job = laptop.run_ok("run", script, "--after", first).strip()
     outcome = json.loads(laptop.run_ok("result", job, "--wait", "--json", patience_s=PATIENCE_S))
     assert outcome["variables"] == {"both": [20, 30]}
+
+
+def test_detached_job_sends_files_to_the_device_with_the_modules(pair):
+    laptop, _ = pair
+    (laptop.folder / "c.txt").write_text("cc")
+    script = write(laptop, 'Object:labels = Grid.ForEach(p in ["c.txt"]) => Net.Label(p);')
+    job = run_in_folder(laptop, "-m", "meshwit", "run", script, "--detach").stdout.strip()
+    outcome = json.loads(laptop.run_ok("result", job, "--wait", "--json", patience_s=PATIENCE_S))
+    assert outcome["variables"] == {"labels": ["c.txt:cc"]}
+
+
+def test_executor_calls_an_activity_whose_modules_it_lacks(pair):
+    program = "import meshwit\nwith meshwit.Executor() as executor: print(executor.submit('Net.Infer', 4).result())"
+    done = run_in_folder(pair[0], "-c", program)
+    assert done.stdout == "40\n", done.stderr
