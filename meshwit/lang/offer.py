@@ -165,6 +165,11 @@ class Activity(msgspec.Struct, frozen=True):
         return bool(self.reads) or self.deferrable or self.runs_program
 
     @property
+    def only_reads_file(self) -> bool:
+        """True if it is `local` just to read one file, so that even a single call can take the file elsewhere."""
+        return self.local and bool(self.reads) and not (self.effect or self.once or self.deferrable)
+
+    @property
     def control(self) -> bool:
         """True if only the interpreter can run it, in each of its forms."""
         return all(form.control for form in self.forms)

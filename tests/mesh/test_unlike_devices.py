@@ -45,6 +45,10 @@ class Net(Controller):
         import bigframework
         file = Path(context.inside_roots(path))
         return f"{file.name}:{file.read_text()}"
+
+    @activity(local=True)
+    def Browse(self) -> Int:
+        return 0
 """
 CAMERA = """
 import os, time
@@ -195,7 +199,7 @@ def test_check_plan_and_python_know_the_mesh(pair):
         ("Nowhere.Run(1)", ["check"], "absentframework"),
         ("Nowhere.Run(1)", ["run", "--detach"], "absentframework"),
         ("Net.Infer(1)", ["run", "--here"], "bigframework"),
-        ('Net.Label("a.txt")', ["run"], "bigframework"),
+        ("Net.Browse()", ["run"], "bigframework"),
     ],
 )
 def test_call_without_a_device_is_refused(pair, call, command, module):
@@ -293,3 +297,19 @@ def test_executor_calls_an_activity_whose_modules_it_lacks(pair):
     program = "import meshwit\nwith meshwit.Executor() as executor: print(executor.submit('Net.Infer', 4).result())"
     done = run_in_folder(pair[0], "-c", program)
     assert done.stdout == "40\n", done.stderr
+
+
+def test_single_call_takes_its_file_to_the_device_with_the_modules(pair):
+    laptop, _ = pair
+    (laptop.folder / "small.txt").write_text("ss")
+    (laptop.folder / "large.txt").write_text("l" * 300_000)
+    body = """
+        Object:small = Net.Label("small.txt");
+        Object:large = Text.Length(Net.Label("large.txt"));
+        Object:split = Grid.ForEach(p in ["small.txt"]) => Camera.Take(Text.Length(Net.Label(p)));
+        Object:absent = "";
+        Try { Net.Label("absent.txt"); } Catch(String:error) { absent = error; }
+    """
+    variables = run(laptop, body)["variables"]
+    assert "absent.txt" in variables.pop("absent")
+    assert variables == {"small": "small.txt:ss", "large": 300_010, "split": [13]}

@@ -2,7 +2,7 @@
 
 The checker accepts such calls, so that a script compiles to the same job on every device. Whoever starts or checks a
 job asks here, with the controllers that other devices can run. These cannot help with what only the leader does:
-control activities, and the use of files that no task takes along.
+control activities, and any use of files other than reading a declared one.
 """
 
 from __future__ import annotations
@@ -61,8 +61,8 @@ def _find_in_job(script: ir.CompiledScript, job: str, elsewhere: Container[str])
             label = ""
         elif isinstance(node, ir.InvokeControl):
             label = "other devices cannot run it, because it controls the script"
-        elif node.span in with_files:
-            label = "other devices cannot run it, because it uses files on this one"
+        elif node.span in with_files and not activity.only_reads_file:
+            label = "other devices cannot run it, because it works on files on this one"
         else:
             continue
         span = (start, start + len(activity.name)) if script.text.startswith(activity.name, start) else node.span

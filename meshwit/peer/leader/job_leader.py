@@ -137,6 +137,7 @@ class JobLeader(Leader):
             numbers=numbers,
             defaults=defaults,
             estimates=estimates or ItemEstimates(),
+            offer=compiled.offer,
         )
         if folder is not None:
             self._steps.on_open = folder.open_step

@@ -128,7 +128,7 @@ def list_first_commands(script):
         ('Return("a" % "b");', False),
         ("Return(Grid.Sum(i in [1]) => Called(i));", False),
         ('Return(Grid.ForEach(p in ["a"]) => Net.Label(p));', False),
-        ('Return(Net.Label("a"));', True),
+        ('Return(Net.Label("a"));', False),
         ('Grid.ForEach(p in ["a"]) => Net.Save(Lab.Inside(1), p);', True),
     ],
 )
@@ -178,6 +178,7 @@ CONFLICTS = [
     "Lab.Solve(Net.Scale(i))",
     "Lab.Solve(Called(i))",
     'Lab.Train(Lab.Load("" + i))',
+    'Net.Label("" + i) + Lab.Solve(i)',
 ]
 
 

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from meshwit.lang.control import Failure
+from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import CallCommand, Path, StepCommand
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.model.ids import PeerId
@@ -27,7 +28,7 @@ from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.ineligibility_messages import explain_no_worker
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
-from meshwit.peer.leader.steps.step_factory import activities_of, call_step, grid_step
+from meshwit.peer.leader.steps.step_factory import activities_of, attach_file, call_step, grid_step
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 
@@ -63,6 +64,7 @@ class JobSteps:
         numbers: itertools.count[int],
         defaults: StepSettings,
         estimates: ItemEstimates,
+        offer: Offer,
     ) -> None:
         self.on_open: Callable[[StepRun], None] = lambda _: None
         self._peer = peer
@@ -73,6 +75,7 @@ class JobSteps:
         self._numbers = numbers
         self._defaults = defaults
         self._estimates = estimates
+        self._offer = offer
         self._by_path: dict[Path, int] = {}
         self._given_up: list[tuple[StepRun, dict[int, TaskFault]]] = []
 
@@ -97,6 +100,9 @@ class JobSteps:
         self._skip(step, now)
         self.on_open(step)
         eligible = self._dispatcher.eligible(step, activities)
+        if not eligible and isinstance(command, CallCommand) and command.call.activity.only_reads_file:
+            attach_file(step, command, self._offer)  # the call is recorded alike wherever it runs
+            eligible = self._dispatcher.eligible(step, activities)
         if not (eligible or step.ended or self._dispatcher.may_get_workers(step, activities)):
             workers = self._dispatcher.workers.values()
             if not self._may_park(step):

@@ -51,7 +51,8 @@ def choose_layout(
     used = [found for name in names_used(script, job) if (found := script.offer.activities.get(name))]
     for task, span, sends_files in () if has_device(used) else grid_tasks(script, job):
         called = [call.activity for call in activities_in(task)]
-        if not has_device(called, sends_files=sends_files) and all(has_device([each]) for each in called):
+        alone = (has_device([each], sends_files=each.only_reads_file) for each in called)
+        if not has_device(called, sends_files=sends_files) and all(alone):
             split.add(span[0])
     return ir.CallLayout(sent, tuple(sorted(split)))
 

@@ -39,7 +39,7 @@ def explain_no_worker(
             each for each in _split(join_requirements(activities)) if each not in _split(join_requirements([culprit]))
         ]
         activities, requirement = [culprit], all_of(each for each in _split(requirement) if each not in of_others)
-    local = any(each.local for each in activities)
+    local = any(each.local and not each.only_reads_file for each in activities)
     peers = {each.name: offered for each in workers if (each.home or not local) and (offered := each.offered)}
     message = explain_unmet_requirements(activities, requirement, peers)
     if message:

@@ -7,8 +7,9 @@ from typing import Any
 import msgspec
 
 from meshwit.lang import compiled_script as ir
-from meshwit.lang.offer import Activity
+from meshwit.lang.offer import Activity, Offer
 from meshwit.lang.runtime.commands import CallCommand, StepCommand
+from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates, expected_works
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepRun
@@ -56,6 +57,17 @@ def call_step(command: CallCommand, number: int, defaults: StepSettings) -> Step
         span=command.span,
         single=True,
     )
+
+
+def attach_file(step: StepRun, command: CallCommand, offer: Offer) -> None:
+    """Let the step of a call that `only_reads_file` take that file to other devices."""
+    activity = command.call.activity
+    parameters = activity.forms[command.call.form].parameters
+    values = {each.name: each.default for each in parameters} | {
+        each.name: value for each, value in zip(parameters, command.arguments, strict=False)
+    }
+    step.paths = ItemPaths(ir.TaskFiles((ir.Constant(values.get(activity.reads), "String"),)), (), offer)
+    step.settings = msgspec.structs.replace(step.settings, sends_files=True)
 
 
 def grid_step(
