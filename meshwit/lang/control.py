@@ -160,6 +160,13 @@ class Emit(msgspec.Struct, frozen=True):
     text: str
 
 
+class Warn(msgspec.Struct, frozen=True):
+    """Report a warning, once for each code at one place in the script."""
+
+    code: str
+    message: str
+
+
 class Fail(msgspec.Struct, frozen=True):
     """Fail with a message; never resumed."""
 
@@ -173,6 +180,6 @@ class Leave(msgspec.Struct, frozen=True):
 
 
 Operation: TypeAlias = (
-    Evaluate | Run | RunAll | RunStatements | Apply | ApplyEach | Spread | Sleep | Text | Emit | Fail | Leave
+    Evaluate | Run | RunAll | RunStatements | Apply | ApplyEach | Spread | Sleep | Text | Emit | Warn | Fail | Leave
 )
 Control: TypeAlias = Generator[Operation, Any, Any]

@@ -176,6 +176,15 @@ def test_filter_group_and_sum_build_no_row() -> None:
     assert "_built" not in vars(lazy.table)
 
 
+@pytest.mark.parametrize(("condition", "count"), [("r.Paid", 1), ("!r.Paid", 0)])
+def test_groups_in_columns_warn_about_the_lookalike_keys_that_they_have(condition: str, count: int) -> None:
+    zips = ColumnValues([94103, "94103", "02134"], array("H", [0, 1, 2] * 100))
+    lazy, _ = both_forms(ColumnTable({"Zip": zips, "Paid": ColumnValues([True, True, False, True, False, False] * 50)}))
+    _, log = run(f"part = Transform.Filter(r in t) => {condition}; kept = Transform.GroupBy(r in part) => r.Zip;", lazy)
+    assert sum("keys-differ" in line for line in log) == count
+    assert "_built" not in vars(lazy.table)
+
+
 @pytest.mark.parametrize(
     "column",
     [ColumnValues([1]), ColumnValues([1], array("H", [0, 1])), ColumnValues([[1], [2]]), ColumnValues([1], ["a", 0])],

@@ -75,3 +75,10 @@ def test_labels_are_plain_text_and_losses_are_reported():
 def test_bad_data_is_explained(draw, data, options, message):
     with pytest.raises(ValueError, match=message):
         draw(data, **options)
+
+
+@pytest.mark.parametrize("options", [{"x": "Zip"}, {"group": "Zip"}])
+def test_labels_that_differ_only_in_type_warn(options):
+    with collect_warnings() as warnings:
+        CHART.Bar([{"Zip": 94103, "N": 1}, {"Zip": "94103", "N": 10}], y="N", **options)
+    assert [each.code for each in warnings] == ["keys-differ"]

@@ -20,6 +20,8 @@ def run(tmp_path_factory):
     for name in ("t2.txt", "t11.txt"):
         (root / name).write_text("item,price\ntea,4.50\njam,3.25\n")
     (root / "sums.csv").write_text("item,n\ntea,1\njam,2\nTotal,3\n")
+    (root / "zips1.csv").write_text("Zip,N\n94103,1\n")
+    (root / "zips2.csv").write_text("Zip,N\n94103,10\n02134,5\n")
     with meshwit.Session(workers=1, roots=[root]) as session:
 
         def run(value, other_jobs=""):
@@ -44,6 +46,14 @@ def run(tmp_path_factory):
 )
 def test_an_ordinary_script_has_no_warning(run, value, job):
     assert run(value, job) == []
+
+
+@pytest.mark.parametrize(("options", "count"), [("", 1), (', texts: ["Zip"]', 0)])
+def test_a_key_with_another_type_in_each_file_warns_once(run, options, count):
+    rows = f'Transform.Flatten(Grid.ForEach(p in Files.Glob("zips*.csv")) => Table.Read(p{options}))'
+    events = run(f"ForEach(i in [1, 2]) => Transform.GroupBy(row in {rows}) => row.Zip")
+    messages = [each.message for each in events if each.code == "keys-differ"]
+    assert len(messages) == count and all(each.startswith('94103 and "94103"') for each in messages)
 
 
 def test_a_task_reports_code_and_location_once(run):

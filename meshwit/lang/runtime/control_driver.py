@@ -32,7 +32,9 @@ from meshwit.lang.control import (
     Sleep,
     Spread,
     Text,
+    Warn,
 )
+from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import (
     ItemFailure,
@@ -113,6 +115,7 @@ class ControlDriver:
         self.is_forwarded = parts.is_forwarded
         self._on_warning = parts.on_warning
         self._has_reported_fallback = False
+        self._warned: set[str] = set()
 
     def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
         """Drive a transform, collecting its arrow's results."""
@@ -151,6 +154,11 @@ class ControlDriver:
                 except Failed as reason:
                     failed = reason
                 count += len(answer) + (failed is not None)
+                continue
+            if type(operation) is Warn:  # takes no step, so that a release without it replays the same paths
+                if operation.code not in self._warned:
+                    self._warned.add(operation.code)
+                    self._on_warning(Diagnostic(operation.code, operation.message, span, severity=Severity.WARNING))
                 continue
             count += 1
             meter.step(span)

@@ -16,6 +16,7 @@ from matplotlib.figure import Figure
 
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.charts.series import GRID_CELLS_MAX, ChartData, is_number
+from meshwit.plugins.collections.lookalike_keys import WARNING_CODE, describe_lookalikes
 from meshwit.plugins.tables.writing import format_cell
 
 BARS_MAX: Final = 2_000
@@ -175,6 +176,8 @@ def _categories(axis: Any, values: Iterable[Any]) -> dict[Any, int]:
     if axis.get_scale() == "log":
         raise ValueError(f"the {axis.axis_name} axis has labels or dates, so it cannot be logarithmic")
     distinct: Sequence[Any] = list(dict.fromkeys(values))
+    if note := describe_lookalikes(distinct, distinct):
+        warn(WARNING_CODE, note)
     ticks = range(0, len(distinct), math.ceil(len(distinct) / _LABELS_MAX))
     labels = [_label(distinct[at]) for at in ticks]
     is_crowded = axis.axis_name == "x" and len(labels) * (1 + max(map(len, labels))) > 9 * axis.figure.get_figwidth()

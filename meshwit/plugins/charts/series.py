@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.lang.map_key_matching import known_name
 from meshwit.lang.types import describe
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.collections.lookalike_keys import WARNING_CODE, describe_lookalikes
 from meshwit.plugins.tables.writing import columns_of, format_cell
 
 GRID_CELLS_MAX: Final = 4_000_000
@@ -53,6 +54,8 @@ def paired_series(data: Any, x: str, y: Any, group: str, series_max: int = SERIE
         series[""] = list(enumerate(map(_number, items)))
     if len(series) > series_max:
         raise ValueError(f"a chart has at most {series_max:,} series, not {len(series):,}")
+    if note := describe_lookalikes(series, series):
+        warn(WARNING_CODE, note)
     return _without_missing(ChartData(series, x, ", ".join(names)))
 
 

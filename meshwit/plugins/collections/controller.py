@@ -9,7 +9,7 @@ import datetime
 import decimal
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import compress, islice, repeat
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +23,7 @@ from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
 from meshwit.model.lazy_values import LazyValue
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
+from meshwit.plugins.collections.lookalike_keys import WARNING_CODE, describe_lookalikes, describe_missed_lookalike
 from meshwit.plugins.collections.sort_keys import (
     are_equal,
     describe_mixed_types,
@@ -31,6 +32,7 @@ from meshwit.plugins.collections.sort_keys import (
     identities,
     sort_by_keys,
 )
+from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity, composite
 
 if TYPE_CHECKING:
@@ -64,7 +66,11 @@ _HINTS = Hints(
 
 
 class Collections(Controller):
-    """Operations on collections. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN."""
+    """Operations on collections. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN.
+
+    A string never equals a number, a date or a Bool. `GroupBy`, `Distinct`, `Contains` and `IndexOf` warn if that keeps
+    values such as 94103 and "94103" apart, as in tables from several files.
+    """
 
     prefix = "Transform"
     script_hints = _HINTS
@@ -104,14 +110,19 @@ class Collections(Controller):
         return changed
 
     @activity(inline=True, gives=Gives.COLLECTION)
-    def Distinct(self, items: Array) -> Array:
+    def Distinct(self, context: Context, items: Array) -> Array:
         """The items without duplicates, keeping the first of each."""
-        return _first_of_each(items, items)
+        kept, note = _first_of_each(items, items)
+        if note:
+            context.warn(WARNING_CODE, note)
+        return kept
 
     @composite(name="Transform.Distinct", gives=Gives.COLLECTION)
     def distinct_by(self, each: Each, arrow: Arrow) -> Control:
         """The first item for each distinct value after `=>`."""
-        return _first_of_each(each, (yield control.ApplyEach(arrow, each)))
+        kept, note = _first_of_each(each, (yield control.ApplyEach(arrow, each)))
+        yield from _warn_lookalikes(note)
+        return kept
 
     # --- in another order ----------------------------------------------------------------------------------------
 
@@ -145,16 +156,17 @@ class Collections(Controller):
         values = yield control.ApplyEach(arrow, each, takes_cells=True)
         if isinstance(values, ColumnCells):
             if isinstance(each, ColumnRows) and (lazy := each.group(values, identities(values.values.tolist()))):
+                found = [group.key for group in lazy.lazy_items()]
+                yield from _warn_lookalikes(describe_lookalikes(identities(found), found))
                 return lazy
             values = values.to_list()
         keys = identities(values)
         groups: defaultdict[object, list[Any]] = defaultdict(list)
         for key, item in zip(keys, each, strict=True):
             groups[key].append(item)
-        if keys is values:
-            return list(groups.items())
-        first = dict(zip(reversed(keys), reversed(values), strict=True))
-        return [(first[key], items) for key, items in groups.items()]
+        found = list(groups) if keys is values else _first_values(groups, keys, values)
+        yield from _warn_lookalikes(describe_lookalikes(groups, found))
+        return list(zip(found, groups.values(), strict=True))
 
     @activity(inline=True, gives=Gives.ITEM)
     def Flatten(self, items: Array) -> Array:
@@ -244,14 +256,14 @@ class Collections(Controller):
         return all((yield from _apply_test("All", each, test)))
 
     @activity(inline=True)
-    def IndexOf(self, items: Array, value: Object) -> Int:
+    def IndexOf(self, context: Context, items: Array, value: Object) -> Int:
         """The index of the first item equal to a value, from 0; -1 if there is none."""
-        return next((at for at, item in enumerate(items) if are_equal(item, value)), -1)
+        return _find(context, items, value)
 
     @activity(inline=True)
-    def Contains(self, items: Array, value: Object) -> Bool:
+    def Contains(self, context: Context, items: Array, value: Object) -> Bool:
         """True if an item equals a value."""
-        return any(are_equal(item, value) for item in items)
+        return _find(context, items, value) >= 0
 
 
 def _apply_test(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
@@ -266,12 +278,32 @@ def _refuse_null(name: str, values: list[Any]) -> Control:
         yield control.Fail(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
 
 
-def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:
-    """The first item for each value."""
+def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> tuple[list[Any], str]:
+    """The first item for each value, and the warning of `describe_lookalikes`."""
+    keys = identities(values)
     first: dict[object, Any] = {}
-    for item, key in zip(items, identities(values), strict=True):
+    for item, key in zip(items, keys, strict=True):
         first.setdefault(key, item)
-    return list(first.values())
+    found = first if keys is values else _first_values(first, keys, values)
+    return list(first.values()), describe_lookalikes(first, found)
+
+
+def _first_values(wanted: Iterable[object], keys: Sequence[object], values: Sequence[Any]) -> list[Any]:
+    """The first value with each wanted key."""
+    first = dict(zip(reversed(keys), reversed(values), strict=True))
+    return [first[key] for key in wanted]
+
+
+def _warn_lookalikes(note: str) -> Control:
+    if note:
+        yield control.Warn(WARNING_CODE, note)
+
+
+def _find(context: Context, items: Sequence[Any], value: Any) -> int:
+    index = next((at for at, item in enumerate(items) if are_equal(item, value)), -1)
+    if index < 0 and (note := describe_missed_lookalike(items, value)):
+        context.warn(WARNING_CODE, note)
+    return index
 
 
 def _count(name: str, count: int) -> int:
