@@ -1,16 +1,19 @@
 """Text extraction from files that other libraries wrote, and the full-text index."""
 
+import re
 import sqlite3
 import zipfile
 from contextlib import closing
 
 import docx
+import matplotlib
 import pypdf
 import pytest
 from docx.oxml import parse_xml
 from docx.oxml.ns import nsdecls
 from matplotlib.backends.backend_pdf import PdfPages
 from matplotlib.figure import Figure
+from pypdf.generic import DecodedStreamObject, NameObject
 
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.plugins.documents.controller import Documents
@@ -154,3 +157,62 @@ def test_an_index_never_replaces_another_file(runner):
         assert file.read_bytes() == before
     with pytest.raises(PermissionError):
         runner("Document.Index", "../i.db", [], [])
+
+
+TYPESET = "Kündigungs\xadfrist o\ufb03ce Auf\u200clage \u0133s Bau\u2060amt 5 m²"
+WORDS = "Kündigungsfrist office Auflage ijs Bauamt 5 m²"
+
+
+def find_names(runner, words, **options):
+    return [hit["Name"] for hit in runner("Document.Search", "i.db", words, **options)]
+
+
+@pytest.mark.parametrize("name", ["a.docx", "a.txt", "a.html"])
+def test_typeset_words_are_found_in_every_format(runner, name):
+    if name == "a.docx":
+        document = docx.Document()
+        document.add_paragraph(TYPESET)
+        document.save(str(runner.root / name))
+    else:
+        (runner.root / name).write_text(TYPESET, encoding="utf-8")
+    text = runner("Document.Text", name)
+    assert text == WORDS
+    runner("Document.Index", "i.db", [name], [text])
+    assert [find_names(runner, word) for word in WORDS.split()] == [[name]] * 7
+
+
+def test_pdf_loses_ligatures_and_soft_hyphens_but_keeps_numbers_apart(runner):
+    figure = Figure()
+    figure.text(0.1, 0.5, "o\ufb03ce Bau-amt 10-12")
+    with matplotlib.rc_context({"pdf.fonttype": 42}):
+        figure.savefig(runner.root / "a.pdf")
+    writer = pypdf.PdfWriter(clone_from=runner.root / "a.pdf")
+    for font in writer.pages[0]["/Resources"]["/Font"].values():
+        mapping = DecodedStreamObject()
+        mapping.set_data(re.sub(rb"(?i)<002d>(?=[^\[\n]*\])", b"<00ad>", font["/ToUnicode"].get_data()))
+        font.get_object()[NameObject("/ToUnicode")] = writer._add_object(mapping)
+    writer.write(runner.root / "a.pdf")
+    assert runner("Document.Text", "a.pdf") == "office Bauamt 10-12"
+
+
+@pytest.mark.parametrize("syntax", [False, True])
+def test_indexed_texts_and_queries_may_both_be_typeset(runner, syntax):
+    texts = {"typeset": TYPESET, "plain": WORDS, "broken": "Kündigungs\xad\r\nfrist", "other": "ce frist"}
+    runner("Document.Index", "i.db", list(texts), list(texts.values()))
+    for words in (WORDS, TYPESET):
+        assert sorted(find_names(runner, words, syntax=syntax)) == ["plain", "typeset"]
+    assert sorted(find_names(runner, "Kündi\xadgungsfrist", syntax=syntax)) == ["broken", "plain", "typeset"]
+
+
+def test_joiners_that_belong_to_the_spelling_stay(runner):
+    text = "\u0645\u06cc\u200c\u0631\u0648\u0645 \U0001f469\u200d\U0001f4bb"
+    (runner.root / "a.txt").write_text(text, encoding="utf-8")
+    assert runner("Document.Text", "a.txt") == text
+
+
+def test_an_index_that_holds_ligatures_finds_what_it_did(runner):
+    runner("Document.Index", "i.db", ["old"], [""])
+    with closing(sqlite3.connect(runner.root / "i.db")) as index, index:
+        index.execute("UPDATE texts SET text = ?", [TYPESET])
+    runner("Document.Index", "i.db", ["new"], [TYPESET], append=True)
+    assert sorted(find_names(runner, "o\ufb03ce - 5")) == ["new", "old"]

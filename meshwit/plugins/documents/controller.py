@@ -59,6 +59,7 @@ class Documents(Controller):
     ) -> MapCollection:
         """The documents of an index that contain all the words, best first, with `Name`, `Score` and `Excerpt`.
 
-        Case and accents are ignored. `syntax: true` enables SQLite's FTS5 operators: `OR`, `NOT`, `pre*` and phrases.
+        Case, accents, ligatures and soft hyphens are ignored. `syntax: true` enables SQLite's FTS5 operators: `OR`,
+        `NOT`, `pre*` and phrases.
         """
         return search_index.search(existing_file(context, path), path, words, limit, syntax=syntax)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import re
-import unicodedata
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from meshwit.files.text_encodings import decode_text
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.documents.typography import plain_letters
 
 pdfium, etree, lexbor = lazy_module("pypdfium2"), lazy_module("lxml.etree"), lazy_module("selectolax.lexbor")
 
@@ -42,12 +42,18 @@ _WORD_PARTS: Final = ("document", "footnotes", "endnotes", "header", "footer")
 _WORD_HIDDEN: Final = {"del", "moveFrom", "pPr", "Fallback"}
 """Tracked deletions, tab stops, and the second copy of each text box."""
 _WORD_MARKS: Final = {"p": "\n", "br": "\n", "cr": "\n", "tab": "\t", "ptab": "\t", "noBreakHyphen": "-"}
-_PDF_CHARACTERS: Final = {code: unicodedata.normalize("NFKC", chr(code)) for code in range(0xFB00, 0xFB07)}
-_PDF_CHARACTERS.update({0x02: "", 0xFFFE: "", 0x0D: ""})  # PDFium marks a hyphen at a line end with the first two
+_PDF_CHARACTERS: Final = {0x02: "", 0xFFFE: "", 0x0D: ""}
+"""PDFium marks a hyphen at a line end with the first two."""
+_PDF_DRAWN_HYPHEN: Final = re.compile(r"\xad(?:(?<=\d.)|(?=\d))")
+"""Some fonts map their hyphen to the soft one. Removing that would join the numbers in 10-12."""
 
 
 def read_pages(file: Path, what: str, password: str) -> list[str]:
     """The text of each page; one string for a format without pages. Raises ValueError."""
+    return list(map(plain_letters, _extract_pages(file, what, password)))
+
+
+def _extract_pages(file: Path, what: str, password: str) -> list[str]:
     with file.open("rb") as stream:
         head, suffix = stream.read(1024), file.suffix.lower()
     if head.startswith(b"%PDF-") or (suffix == ".pdf" and b"%PDF-" in head):
@@ -83,7 +89,7 @@ def _pdf_pages(file: Path, what: str, password: str) -> list[str]:
                 warn("input-damaged", "the PDF's table of objects is damaged, so text may be missing", what)
             for page in document:
                 with closing(page), closing(page.get_textpage()) as text:
-                    pages.append(text.get_text_bounded().translate(_PDF_CHARACTERS).strip())
+                    pages.append(_PDF_DRAWN_HYPHEN.sub("-", text.get_text_bounded().translate(_PDF_CHARACTERS)).strip())
                     if not pages[-1] and any(page.get_objects([pdfium.raw.FPDF_PAGEOBJ_IMAGE])):
                         scanned.append(len(pages))
                 _check_size(size := size + len(pages[-1]) + 2, STRING_CHARS_MAX, what)

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from meshwit.files.access_log import FileAccess
 from meshwit.plugins.context import Context, find_job_files
+from meshwit.plugins.documents.typography import plain_letters
 from meshwit.plugins.file_access.paths import make_folder, resolve_inside
 
 _APPLICATION_ID: Final = int.from_bytes(b"WIT1")
@@ -21,6 +22,7 @@ _RESET: Final = (
     "CREATE TABLE names (id INTEGER PRIMARY KEY, name TEXT UNIQUE NOT NULL)",
     "CREATE VIRTUAL TABLE texts USING fts5(text, tokenize = 'unicode61 remove_diacritics 2')",
 )
+_STORE: Final = "REPLACE INTO texts (rowid, text) SELECT id, ? FROM names WHERE name = ?"
 _SEARCH: Final = """
     SELECT name, -rank, snippet(texts, 0, '[', ']', '…', 16) FROM texts JOIN names ON id = texts.rowid
     WHERE texts MATCH ? ORDER BY rank LIMIT ?
@@ -44,7 +46,7 @@ def write_index(context: Context, path: str, names: Sequence[str], texts: Sequen
         for name, text in zip(names, texts, strict=True):
             if text is not None:
                 index.execute("INSERT OR IGNORE INTO names (name) VALUES (?)", [name])
-                index.execute("REPLACE INTO texts (rowid, text) SELECT id, ? FROM names WHERE name = ?", [text, name])
+                index.execute(_STORE, [plain_letters(text), name])
         find_job_files(context).note_unrecorded(file)
         index.execute("COMMIT")
         context.record(FileAccess.ADD if append else FileAccess.WRITE, file)
@@ -55,13 +57,19 @@ def search(file: Path, path: str, words: str, limit: int, *, syntax: bool) -> li
     """The best matches by BM25. Raises ValueError."""
     if limit < 1:
         raise ValueError(f"`limit` must be at least 1, not {limit}")
-    query = words if syntax else " ".join('"' + word.replace('"', '""') + '"' for word in words.split())
+    query = plain_letters(words) if syntax else _quote_words(plain_letters(words))
+    if not syntax and query and query != _quote_words(words):  # earlier releases stored ligatures as they were
+        query = f"({query}) OR ({_quote_words(words)})"
     with _open_index(file, path, "rw") as index:  # may have to roll back an interrupted write
         try:
             found = index.execute(_SEARCH, [query or '""', limit]).fetchall()
         except sqlite3.OperationalError as reason:
             raise ValueError(f"the search for `{words}` failed: {reason}") from None
     return [{"Name": name, "Score": score, "Excerpt": " ".join(text.split())} for name, score, text in found]
+
+
+def _quote_words(words: str) -> str:
+    return " ".join('"' + word.replace('"', '""') + '"' for word in words.split())
 
 
 def _is_index(index: sqlite3.Connection) -> bool:
