@@ -98,7 +98,8 @@ class Videos(Controller):
         `crf` is the quality, from 0 (best) to 51 (smallest file). `width` and `height` scale the video; giving only
         one keeps the aspect ratio. `missing` handles NULL images from skipped tasks: "Fail" lists them, "Hold"
         repeats the previous image to keep the video's length, and "Skip" omits them. Transparent areas become black;
-        `Image.Pad` sets another background.
+        `Image.Pad` sets another background. List numbered files with `Transform.Sort(Files.Glob("*.png"))`, which
+        puts `f2.png` before `f10.png`.
         """
         return composing.compose(context, images, fps, crf, width, height, missing)
 
@@ -131,7 +132,7 @@ class Videos(Controller):
             what = f"videos[{videos.index(None)}] is NULL" if videos else "there are none"
             raise ValueError(f"these videos cannot be joined: {what}")
         with composing.new_video(context) as path:
-            if decoding.have_same_encoding(videos):
+            if transcoding.can_join_losslessly(videos):
                 encoding.join_videos([video.path for video in videos], path, transcoding.joined_metadata(videos))
             else:
                 transcoding.transcode_videos(videos, path, crf=18)
@@ -160,7 +161,8 @@ class Videos(Controller):
     def Trim(self, context: Context, video: Video, start: Double, stop: Double | None = None, crf: Int = 18) -> Video:
         """The video from `start` to `stop` in seconds, or to the end; re-encoded, with its audio.
 
-        A cut within 25 ms of the start of a frame snaps to it.
+        A cut within 25 ms of the start of a frame snaps to it. At a variable frame rate, each frame is shown until the
+        next one, or until `stop`.
         """
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")

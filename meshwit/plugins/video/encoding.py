@@ -205,7 +205,7 @@ def is_encoder_frame(frame: Any, size: tuple[int, int]) -> bool:
 
 
 def join_videos(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
-    """Concatenate videos without re-encoding; they must be compatible (`decoding.have_same_encoding`)."""
+    """Concatenate videos without re-encoding; see `transcoding.can_join_losslessly`."""
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         target.metadata.update(metadata)
         out: Any = None

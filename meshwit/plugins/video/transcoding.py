@@ -14,7 +14,14 @@ from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.file_formats import label_of, stretch_note
 from meshwit.plugins.video.audio import RATE, AudibleSpan, Resampler, SoundTrack, gain_for, select_audio_track
-from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, open_video
+from meshwit.plugins.video.decoding import (
+    FrameTimes,
+    first_frame,
+    frame_rate,
+    frame_times,
+    have_same_encoding,
+    open_video,
+)
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, video_size, video_stream
 from meshwit.plugins.video.metadata import VideoMetadata
@@ -27,6 +34,8 @@ else:
 
 TimeRange: TypeAlias = tuple[Fraction, Fraction | None]
 """Start and stop in seconds; None for the end."""
+_Piece: TypeAlias = tuple[Fraction, Fraction | None, Any]
+"""A frame or some sound; see `_parts`."""
 _APART_S = 2
 """Maximum interleaving distance between frames and their audio."""
 TICKS = 60_000
@@ -162,31 +171,60 @@ def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
         return size, Fraction(rate)
 
 
+def can_join_losslessly(sources: list[Blob]) -> bool:
+    """True if `join_videos` can copy these videos.
+
+    B-frames are decoded ahead of their time. At a variable rate, that lead differs between the end of one video and
+    the start of the next, so their decoding times would overlap or leave a gap.
+    """
+    if not have_same_encoding(sources):
+        return False
+    with open_video(sources[0]) as (_, stream):
+        return not stream.codec_context.has_b_frames or _has_constant_rate(sources)
+
+
 def _has_constant_rate(sources: Sequence[Blob]) -> bool:
     """True if all frames of the videos have about the same duration."""
     seconds: set[Fraction] = set()
     for source in sources:
-        with open_video(source) as (_, stream):
+        with open_video(source) as (container, stream):
             times = frame_times(source)
-            gaps = [later[0] - one[0] for one, later in pairwise(times.shown)] if times.exact else []
+            stamps = [time for time, _ in times.shown] if times.exact else []
+            if container.format.name == "avi":
+                stamps = [each.dts for each in container.demux(stream) if each.size and each.dts is not None]
+            gaps = [later - one for one, later in pairwise(stamps)]
             seconds |= {each * stream.time_base for each in (*gaps, *(lasts for _, lasts in times.shown)) if each}
     return not seconds or max(seconds) - min(seconds) < _PACE_OFF_S
 
 
-def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
+def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator[_Piece]:
     """Like `_parts`, but limited to a range, with times relative to its start."""
     if part is None:
-        yield from _parts(source, track)
+        yield from _hold_frames(_parts(source, track))
         return
     times = frame_times(source)
     start, stop = _snap_to_frames(source, times, part)
-    for time, lasts, piece in _parts(source, track, (start, times) if start else None):
+    for time, lasts, piece in _hold_frames(_parts(source, track, (start, times) if start else None)):
         if stop is not None and lasts is not None and time > stop + _APART_S:  # slides come long after their sound
             return
         end = time + (Fraction(piece.shape[1], RATE) if lasts is None else lasts)
         if end > start and (stop is None or time < stop):
             begin = time if lasts is None else max(time, start)
             yield begin - start, None if lasts is None else min(end, stop or end) - begin, piece
+
+
+def _hold_frames(pieces: Iterator[_Piece]) -> Iterator[_Piece]:
+    """Let each frame last until the next one, as players do. Many formats store only a nominal duration."""
+    held: _Piece | None = None
+    for time, lasts, content in pieces:
+        if lasts is None:
+            yield time, lasts, content
+            continue
+        if held is not None:
+            yield (held[0], time - held[0], held[2]) if time > held[0] else held
+        held = time, lasts, content
+    if held is not None:
+        yield held
 
 
 def _snap_to_frames(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRange:
@@ -205,9 +243,7 @@ def _snap_to_frames(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRan
     return (start, stop) if stop is None or start < stop else part
 
 
-def _parts(
-    source: Blob, track: int | None, since: tuple[Fraction, FrameTimes] | None = None
-) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
+def _parts(source: Blob, track: int | None, since: tuple[Fraction, FrameTimes] | None = None) -> Iterator[_Piece]:
     """Images and the sound of a track in the order of the file, by time in seconds since the first image.
 
     A frame comes with the seconds that it lasts and its `Display`, sound with None.
