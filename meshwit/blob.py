@@ -125,6 +125,7 @@ SUFFIXES = {
     "image/vnd.radiance": ".hdr",
     "image/webp": ".webp",
     "image/x-exr": ".exr",
+    "image/x-tga": ".tga",
     "text/markdown": ".md",
     "text/plain": ".txt",
     "video/dv": ".dv",

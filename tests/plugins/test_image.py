@@ -272,14 +272,15 @@ def bomb():
     ("content", "why"),
     [
         (b"", "it is empty, 0 bytes"),
-        (b"%PDF-1.7 and so on", "not a readable image: 18 B that begin with b'%PDF"),
+        (b"%PDF-1.7 and so on", "not a readable image: it is a PDF document; the readable formats are PNG, "),
+        (b"no idea", "not a readable image: 7 B that begin with b'no idea'; the readable formats"),
         (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not a readable image"),
         (PHOTO.read_bytes()[:9000], "corrupt or truncated: image file is truncated"),
         (PHOTO.read_bytes()[:9000].ljust(2_000_000, b"\0"), "corrupt or truncated: its end is filled with zeros"),
         (png(size=(64, 64))[:-30], "corrupt or truncated"),
         (bomb(), "is too large: at most 268,435,456 pixels"),
     ],
-    ids=["empty", "PDF", "EPS", "cut JPEG", "JPEG with zeros", "cut PNG", "bomb"],
+    ids=["empty", "PDF", "unknown", "EPS", "cut JPEG", "JPEG with zeros", "cut PNG", "bomb"],
 )
 def test_non_image_is_refused(runner, content, why):
     blob = runner.blobs.put(content)

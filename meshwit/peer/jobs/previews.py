@@ -19,9 +19,8 @@ from meshwit.plugins.image.file_formats import encode_image, load_image, open_im
 if TYPE_CHECKING:
     from PIL.Image import Image
 
-    from meshwit.plugins.blender import exr_preview, frame_files
+    from meshwit.plugins.blender import frame_files
 else:
-    exr_preview = lazy_module("meshwit.plugins.blender.exr_preview")
     frame_files = lazy_module("meshwit.plugins.blender.frame_files")
 
 SIDE: Final = 320
@@ -57,10 +56,8 @@ def _starts_with(file: Path, magic: bytes) -> bool:
 
 
 def _load(file: Path) -> Image:
-    if _starts_with(file, b"v/1\x01"):
-        return exr_preview.load_exr(file, SIDE)
     with open_image(file) as image:
-        if image.width * image.height > PIXELS_MAX:
+        if image.width * image.height > PIXELS_MAX or getattr(image, "samples", 0) > 4 * PIXELS_MAX:  # all layers
             raise ValueError("the image is too large")
     return load_image(file, SIDE)
 

@@ -164,6 +164,8 @@ class Images(Controller):
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder.
 
+        Reads PNG, JPEG, WebP, TIFF, GIF, BMP, TGA, PPM, JPEG 2000, AVIF, HEIC and OpenEXR. Of an OpenEXR file with
+        layers, the final image is used. Its linear light is shown as plain sRGB, without Blender's view transform.
         An image may have at most 268,435,456 pixels (16,384 by 16,384).
         """
         file = existing_file(context, path)

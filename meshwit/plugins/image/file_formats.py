@@ -4,7 +4,7 @@ Pixels always have 8 bits per channel in mode L, RGB or RGBA, are upright (EXIF 
 embedded colour profile applied), so activities need not know file formats. The same pixels with the same `metadata`
 give the same bytes. Of an animation only the first image is read.
 
-Only formats that Pillow decodes by itself are read: EPS would start Ghostscript on untrusted bytes.
+Only formats that a library decodes by itself are read: EPS would start Ghostscript on untrusted bytes.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, TypeAlias
 
-from meshwit.blob import Blob, BlobSource, size_text
+from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.moved_modules import use_released_name
@@ -39,6 +39,7 @@ from meshwit.plugins.image.metadata.exif import (
     tiff_tags,
 )
 from meshwit.plugins.image.metadata.keywords import overruled_fields
+from meshwit.plugins.image.unreadable_files import describe_content
 
 if TYPE_CHECKING:
     import numpy as np
@@ -46,7 +47,11 @@ if TYPE_CHECKING:
     import pillow_heif
     from numpy.typing import NDArray
     from PIL import Image, PngImagePlugin
+
+    from meshwit.plugins.image import cmyk_alpha_tiffs, openexr
 else:
+    cmyk_alpha_tiffs = lazy_module("meshwit.plugins.image.cmyk_alpha_tiffs")
+    openexr = lazy_module("meshwit.plugins.image.openexr")
     np = lazy_module("numpy")
     PIL = lazy_module("PIL")
     pillow_heif = lazy_module("pillow_heif")
@@ -55,7 +60,8 @@ else:
 
 Picture: TypeAlias = "Image.Image"
 
-READABLE = ("PNG", "JPEG", "WEBP", "TIFF", "GIF", "BMP", "PPM", "JPEG2000", "AVIF", "HEIF")
+READABLE = ("PNG", "JPEG", "WEBP", "TIFF", "GIF", "BMP", "PPM", "JPEG2000", "AVIF", "HEIF", "TGA")
+"""By Pillow. TGA has no signature, so it is tried last."""
 _HEIC_BRANDS = (b"heic", b"heix", b"heim", b"heis", b"hevc", b"hevx", b"mif1", b"msf1")
 MEDIA_TYPES = {
     "PNG": "image/png",
@@ -66,6 +72,8 @@ MEDIA_TYPES = {
     "BMP": "image/bmp",
 }
 """Media types of the formats that can be written."""
+_OTHER_MEDIA_TYPES = {"MPO": "image/jpeg", "HEIF": "image/heic", "EXR": "image/x-exr"}
+"""An MPO is a JPEG followed by further images."""
 PIXELS_MAX = 16_384**2
 """A gibibyte when decoded. Phones take 200 megapixels; without a limit a small file could fill the memory."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
@@ -120,13 +128,32 @@ def open_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[Pictu
             file = stack.enter_context(source.open()) if isinstance(source, Blob) else source
         try:
             with _map_read_errors(shown):
-                if _is_heic(file):
-                    _read_heic(shown)
-                image = open_planar(lambda: stack.enter_context(Image.open(file, formats=_readable_formats())))
+                image = _open_any(file, shown, stack)
         except PIL.UnidentifiedImageError:
-            raise ValueError(f"{shown} is not a readable image: {_content(file)}") from None
+            raise ValueError(f"{shown} is not a readable image: {describe_content(file)}") from None
         check_size(*image.size, what=shown)
         yield image
+
+
+def _open_any(file: BinaryIO, shown: str, stack: contextlib.ExitStack) -> Picture:
+    """Open an image with the reader for its format. Raises Pillow's errors."""
+    head = file.read(64)
+    file.seek(0)
+    if head.startswith(b"v/1\x01"):
+        try:
+            return openexr.ExrImage(file)
+        except ImportError:
+            raise _MissingPackageError(
+                f"{shown} is an OpenEXR image: to read it, install the package openexr, or save it as PNG"
+            ) from None
+    if _is_heic(head):
+        _read_heic(shown)
+    try:
+        return open_planar(lambda: stack.enter_context(Image.open(file, formats=_readable_formats())))
+    except PIL.UnidentifiedImageError:
+        if (image := cmyk_alpha_tiffs.open_cmyk_alpha(file, PIXELS_MAX)) is None:
+            raise
+        return stack.enter_context(image)
 
 
 def label_of(source: object) -> str:
@@ -139,9 +166,7 @@ def _readable_formats() -> list[str]:
     return [kind for kind in READABLE if kind in Image.OPEN]  # some builds lack AVIF
 
 
-def _is_heic(file: BinaryIO) -> bool:
-    head = file.read(64)
-    file.seek(0)
+def _is_heic(head: bytes) -> bool:
     return head[4:8] == b"ftyp" and head[8:12] in _HEIC_BRANDS and b"avif" not in head
 
 
@@ -295,17 +320,6 @@ def _to_eight_bits(image: Picture, shown: str) -> Picture:
     return image.convert("RGB")
 
 
-def _content(file: BinaryIO) -> str:
-    """Describe the first bytes, for error messages."""
-    try:
-        file.seek(0)
-        head = file.read(24)
-        size = file.seek(0, io.SEEK_END)
-    except (OSError, ValueError):
-        return "its bytes cannot be read"
-    return f"it is empty, {size} bytes" if not head else f"{size_text(size)} that begin with {head!r}"
-
-
 def is_image_value(value: object) -> bool:
     """True if `store_image` accepts the value.
 
@@ -358,20 +372,17 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
                 f"{name or label_of(source)} is a RAW file: only its preview of {image.width} x {image.height} pixels "
                 "is used; export it as JPEG or TIFF",
             )
+        if kind == "EXR" and (layer := getattr(image, "layer", "")):
+            warn(
+                "content-skipped", f"of the layers of an OpenEXR image, only {layer} is used", name or label_of(source)
+            )
         _decode(image)
         for what, text in overruled_fields(image):
             warn(
                 "metadata-lost",
                 f'{name or label_of(source)} has two {what}: that of XMP counts, not "{text[:80]}" of IPTC',
             )
-    # An MPO is a JPEG followed by further images.
-    return (
-        "image/jpeg"
-        if kind == "MPO"
-        else "image/heic"
-        if kind == "HEIF"
-        else Image.MIME.get(kind, f"image/{kind.lower()}")
-    )
+    return _OTHER_MEDIA_TYPES.get(kind) or Image.MIME.get(kind, f"image/{kind.lower()}")
 
 
 def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = None, *, fast: bool = False) -> bytes:

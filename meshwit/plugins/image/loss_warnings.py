@@ -20,9 +20,11 @@ def warn_lost_depth(image: Image.Image) -> None:
 
 
 def warn_lost_colors(image: Image.Image) -> None:
-    """Warn if the image uses print colours or an intentionally wider gamut than sRGB."""
-    if image.mode == "CMYK":
+    """Warn if the image uses print colours, linear light or an intentionally wider gamut than sRGB."""
+    if image.mode == "CMYK" or image.info.get("was_cmyk"):
         warn("colors-converted", "an image in CMYK is converted to sRGB")
+    elif image.format == "EXR":
+        warn("colors-converted", "an OpenEXR image is converted to 8-bit sRGB, which lacks light above white")
     elif name := print_space_of(image):
         warn("colors-converted", f"an image in {name} is converted to sRGB, which lacks its strongest colours")
 
