@@ -15,7 +15,7 @@ from PIL import Image
 from meshwit import aio
 from meshwit.client import session
 from meshwit.plugins.blender.installations import installed_blenders
-from tests.plugins.blender_scenes import call_in_blender, changed, new_scene, real_blender
+from tests.plugins.blender_scenes import as_film, call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import scene_with, write_image
 from tests.proof.table import frames
 from tests.selection import skip_as_not_applicable
@@ -97,14 +97,55 @@ def test_tiled_frame_equals_whole_frame(blend):
     assert refused.returncode == 2 and "write --cut tiles or --cut samples" in refused.stderr
 
 
+CROPPED = {"use_border": True, "use_crop_to_border": True, "border_min_x": 0.1, "border_max_x": 0.7}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("settings", "percent"),
+    [
+        ({"resolution_x": 65, "resolution_y": 37}, 100),
+        ({"resolution_x": 65, "resolution_y": 37}, 200),
+        ({"resolution_x": 66}, 50),
+        ({"resolution_x": 65, "codec": "FFV1"}, 100),
+        ({"resolution_x": 16, **CROPPED}, 100),
+        ({"resolution_x": 15, **CROPPED}, 100),
+        ({"resolution_x": 17, **CROPPED}, 100),
+        ({"container": "OGG"}, 100),
+        ({"container": "WEBM"}, 100),
+        ({"container": "DV", "codec": "DV"}, 100),
+    ],
+    ids=str,
+)
+def test_video_is_refused_before_the_first_frame_if_blender_refuses_it(blend, settings, percent):
+    def renders_alone(bpy, percent):
+        bpy.context.scene.render.resolution_percentage, bpy.context.scene.render.filepath = percent, "//alone/"
+        try:
+            bpy.ops.render.render(animation=True)
+        except RuntimeError:
+            return False
+        return True
+
+    changed(blend, blend, as_film, **{"codec": "H264"} | settings)
+    is_accepted = call_in_blender(renders_alone, percent=percent)
+    done = render(blend, "--percent", str(percent), "--frames", "1")
+    assert (done.returncode == 0) == (blend.parent / "out").exists() == is_accepted, done.stderr
+    assert ("cannot encode this video" in done.stderr) != is_accepted
+
+
+@pytest.mark.long
+def test_failed_encoding_names_the_folder_of_the_frames(blend):
+    changed(blend, blend, as_film)
+    (video := blend.parent / "out" / "shot_001-004.mkv").mkdir(parents=True)
+    (video / "in the way").touch()
+    done = render(blend)
+    (folder,) = video.parent.glob(".*.frames")
+    assert done.returncode != 0 and f"the frames are kept in {folder}" in done.stderr
+    assert len(list(folder.glob("*.png"))) == 4
+
+
 @pytest.mark.long
 def test_video_is_encoded_once_from_frames(blend):
-    def as_film(bpy):
-        settings = bpy.context.scene.render.image_settings
-        if hasattr(settings, "media_type"):
-            settings.media_type = "VIDEO"
-        settings.file_format = "FFMPEG"
-
     changed(blend, blend, as_film)
     film = blend.parent / "out" / "shot_001-004.mkv"
     done = render(blend)

@@ -12,7 +12,7 @@ from PIL import Image
 from meshwit.plugins.blender.installations import installed_blenders
 from tests.mesh.devices import devices, open_mesh
 from tests.netlab import require_netlab
-from tests.plugins.blender_scenes import add_lit_plane, call_in_blender, changed, new_scene, real_blender
+from tests.plugins.blender_scenes import add_lit_plane, as_film, call_in_blender, changed, new_scene, real_blender
 from tests.plugins.test_scene_archive import COLOURS, write_image
 from tests.proof.table import frames
 
@@ -48,6 +48,9 @@ def test_only_compatible_blenders_render(tmp_path: Path) -> None:
             COLOURS["red"],
             COLOURS["green"],
         }
+        odd = changed(blend, home / "odd.blend", as_film, codec="H264", resolution_x=66)
+        refused = made[0].run("render", str(odd), "--percent", "50")
+        assert refused.returncode == 2 and "cannot encode this video of 33 x 8 pixels" in refused.stderr
         near.unlink()
         refused = made[0].run("render", str(blend))
         assert refused.returncode == 2 and f"uses files that are missing: {near}" in refused.stderr

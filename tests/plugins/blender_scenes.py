@@ -110,6 +110,17 @@ def add_lit_plane(bpy, image, x=0.0, z=0.0):
     bpy.context.object.data.materials.append(material)
 
 
+def as_film(bpy, codec="", container="", **values):
+    """Let the scene write a video, with these render settings."""
+    render = bpy.context.scene.render
+    if hasattr(render.image_settings, "media_type"):
+        render.image_settings.media_type = "VIDEO"
+    render.image_settings.file_format = "FFMPEG"
+    render.ffmpeg.format, render.ffmpeg.codec = container or render.ffmpeg.format, codec or render.ffmpeg.codec
+    for name, value in values.items():
+        setattr(render, name, value)
+
+
 def decoded(path: Path) -> tuple[list[bytes], bytes]:
     """The pictures and the sound of a film."""
     with av.open(str(path)) as film:

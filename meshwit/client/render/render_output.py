@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.client import console
+from meshwit.client.errors import CommandError
 from meshwit.client.executor.executor import Executor
 from meshwit.client.mesh import running_peer
 from meshwit.client.render.delivered_frames import DeliveredFrame, DeliveredFrames
@@ -113,7 +114,7 @@ class RenderOutput:
         saved = None
         if not self.delivered.has_current_video:
             if self._saver.may_write(video):
-                saved = self._saver.save({video: self._encode(executor)}, video, replaces_edits=self._has_saved(video))
+                saved = self._save_video(video, executor)
             if saved is None or saved.is_superseded:
                 saved = DeliveredFrame(None, notes=[f"{video} is not replaced: it comes from a later render"])
             self.delivered.add(saved)
@@ -128,6 +129,13 @@ class RenderOutput:
             folder = video.with_name(f"{video.name}.frames")
             files = {folder / self._paths[number].name: self._fetch(image) for number, image in self._images.items()}
             self.delivered.add(self._saver.save(files, folder))
+
+    def _save_video(self, video: Path, executor: Executor | None) -> DeliveredFrame:
+        try:
+            return self._saver.save({video: self._encode(executor)}, video, replaces_edits=self._has_saved(video))
+        except CommandError as reason:
+            message = f"{reason.message}; the frames are kept in {self._places.frames}"
+            raise CommandError(message, reason.hint, reason.code) from None
 
     def _has_saved(self, video: Path) -> bool:
         return None in self.delivered.frames and str(video) in self.delivered.frames[None].files

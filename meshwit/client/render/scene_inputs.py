@@ -6,6 +6,7 @@ it determines which local files are sent and where frames are written.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
@@ -18,7 +19,7 @@ from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.files.blob_store import BlobStore, user_folder
-from meshwit.model.display_text import DEVICES_NAMED_MAX, group_reasons, list_some
+from meshwit.model.display_text import DEVICES_NAMED_MAX, group_reasons, list_some, sanitize
 from meshwit.peer.control.views import PeerView
 from meshwit.plugins.blender.blend_file import find_strings, version_of
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
@@ -35,7 +36,7 @@ from meshwit.plugins.blender.scene_archive import (
     version_for_opening,
 )
 from meshwit.plugins.blender.scene_types import ScenePlanValue
-from meshwit.plugins.blender.scenes import plan_scene
+from meshwit.plugins.blender.scenes import check_film, plan_scene
 from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_scene, store_whole
 from meshwit.plugins.blender.version_choice import Version, requirement, versions_for, versions_in
 from meshwit.requirements.parser import parse_requirement
@@ -98,6 +99,8 @@ def find_scene(executor: Executor, request: RenderRequest, unsaved: Path | None 
     if unsaved:
         used = used._replace(files=[*used.files, *sorted(files_at(caches_of(file.resolve())))])
     plan = plan_scene(content.absolute(), scene, request.frames, request.settings.camera)
+    if plan.film:
+        _refuse_film(check_film(content.absolute(), scene, request.settings.percent))
     versions = versions_for((own.version[0], own.version[1]) if used.absolute else saved_by, plan.needs, devices)
     baking = executor.options(requires=join_requirements(requirement(versions[:1], plan.needs), condition))
     return FoundScene(
@@ -108,6 +111,14 @@ def find_scene(executor: Executor, request: RenderRequest, unsaved: Path | None 
         cache(partial(_store, baking, file, content, used, plan)),
         [file.resolve(), *used.files],
     )
+
+
+def _refuse_film(reason: str) -> None:
+    if reason:
+        raise CommandError(
+            sanitize(f"Blender cannot encode this video of {reason}"),
+            "change the scene's output settings, or --percent",
+        )
 
 
 def _store(
@@ -160,6 +171,10 @@ def _inspect_remotely(
             f"{file.name} uses files that are missing: {', '.join(plan.missing[:SHOWN_MAX])}",
             "to render without them: --ignore-missing",
         )
+    if plan.film:
+        with contextlib.suppress(TaskError, StreamEndedError):  # peers of earlier releases lack the activity
+            checked = executor.submit("Render.CheckFilm", stored.scene, scene, request.settings.percent, stored.files)
+            _refuse_film(checked.result())
     stored = _bake(executor, stored, plan.unbaked, scene)
 
     def ready(by_frame: bool) -> StoredScene:

@@ -250,6 +250,14 @@ class Scenes(Controller):
             )
             return context.blobs.put_file(Path(made), media_type(made))
 
+    @activity(requires="blender")
+    def CheckFilm(
+        self, context: Context, scene: Blob, name: String = "", percent: Int = 100, files: BlobCollection | None = None
+    ) -> String:
+        """Why `Render.Film` would refuse a scene's video at `percent` of its size; empty if it would not."""
+        blend, root = stored_scenes.unpack(scene, files or (), context.cache)
+        return check_film(blend, name, percent, root)
+
     @activity(inline=True, name="SceneSettings")
     def scene_settings(
         self,
@@ -310,6 +318,11 @@ def plan_scene(
     """The plan of a scene, from the Blender of this device. Raises as `call_blender`."""
     plan = call_blender(blend, "plan.scene_plan", root=root, scene=name, frames=list(frames), camera=camera)
     return msgspec.convert(plan, ScenePlanValue)
+
+
+def check_film(blend: Path, name: str, percent: int, root: Path | None = None) -> str:
+    """Implement `Render.CheckFilm` with the Blender of this device. Raises as `call_blender`."""
+    return str(call_blender(blend, "video_encoding.why_unencodable", root=root, scene=name, percent=percent))
 
 
 def media_type(name: str) -> str:

@@ -123,7 +123,7 @@ def prepare(active: Any, scene: str, camera: str, percent: int, samples: int, th
         set_threads(drawn_scene.render, threads)
         use_best_device(drawn_scene)
     render.use_overwrite, render.use_placeholder = True, False
-    render.resolution_percentage = max(1, render.resolution_percentage * percent // 100)
+    render.resolution_percentage = scaled_percentage(render, percent)
     if samples:
         chosen.cycles.samples = samples
     if camera:
@@ -133,6 +133,11 @@ def prepare(active: Any, scene: str, camera: str, percent: int, samples: int, th
         chosen.camera = found
     use_image_output(render)
     _outputs[:] = outputs(chosen)
+
+
+def scaled_percentage(render: Any, percent: int) -> int:
+    """The scene's resolution percentage after an override."""
+    return int(max(1, render.resolution_percentage * percent // 100))
 
 
 def outputs(scene: Any) -> list[Output]:

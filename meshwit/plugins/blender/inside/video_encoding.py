@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import os
+import tempfile
+from array import array
 from typing import Any
 
 import bpy
 
+from .drawn_scenes import shows_edit
 from .loaded_scene import clean_message, forget, open_scene
-from .scene_frames import chosen_scene, outputs
+from .scene_frames import chosen_scene, outputs, scaled_percentage
 from .scripts import disable_style_modules
 from .used_paths import strips_of
+
+_FAILED = "Blender failed to encode the video: "
 
 
 def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: list[str]) -> str:
@@ -42,11 +47,52 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     try:
         bpy.ops.render.render(animation=True, scene=chosen.name)
     except RuntimeError as error:
-        raise RuntimeError(f"Blender failed to encode the video: {clean_message(error)}") from error
+        raise RuntimeError(_FAILED + clean_message(error)) from error
     made = [os.path.join(folder, name) for name in os.listdir(folder)]
     if len(made) != 1:
         raise RuntimeError(f"Blender wrote {len(made)} files for the video")
     return made[0]
+
+
+def why_unencodable(blend: str, scene: str, percent: int) -> str:
+    """Blender's reason for refusing a scene's video; empty if it accepts it, or if the scene writes images.
+
+    The encoders have many rules about sizes, rates, codecs and containers, so one blank frame is encoded as a trial.
+    """
+    chosen = chosen_scene(open_scene(blend), scene)
+    if not chosen.render.is_movie_format:
+        return ""
+    width, height = _frame_size(chosen, percent)
+    with tempfile.TemporaryDirectory() as folder:
+        blank = bpy.data.images.new("blank", width, height)
+        blank.filepath_raw, blank.file_format = os.path.join(folder, "blank.png"), "PNG"
+        blank.save()
+        os.mkdir(target := os.path.join(folder, "film"))
+        try:
+            film(blend, target, scene, chosen.frame_start, 1, [blank.filepath_raw])
+        except RuntimeError as error:
+            return f"{width} x {height} pixels: {str(error).removeprefix(_FAILED)}"
+    return ""
+
+
+def _frame_size(scene: Any, percent: int) -> tuple[int, int]:
+    """The size of the images that a render with this percentage writes."""
+    render, settings = scene.render, scene.render.image_settings
+    percentage = scaled_percentage(render, percent)
+    width, height = render.resolution_x * percentage // 100, render.resolution_y * percentage // 100
+    if render.use_border and render.use_crop_to_border and not shows_edit(scene):
+        width = _pixel(render.border_max_x, width) - _pixel(render.border_min_x, width)
+        height = _pixel(render.border_max_y, height) - _pixel(render.border_min_y, height)
+    stereo = settings.stereo_3d_format
+    if render.use_multiview and settings.views_format == "STEREO_3D" and not stereo.use_squeezed_frame:
+        width *= 2 if stereo.display_mode == "SIDEBYSIDE" else 1
+        height *= 2 if stereo.display_mode == "TOPBOTTOM" else 1
+    return max(1, width), max(1, height)
+
+
+def _pixel(fraction: float, side: int) -> int:
+    """Blender multiplies in single precision before it truncates."""
+    return int(array("f", [fraction * side])[0])
 
 
 def _overlay_frames(scene: Any, pictures: list[str]) -> None:
