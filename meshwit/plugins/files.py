@@ -78,6 +78,9 @@ class Files(Controller):
         `*` matches any part of a name, `?` one character, `[a-z]` one of a set, `{jpg,png}` one of the alternatives,
         and `**` any number of folders. Names starting with a dot match only if the pattern has the dot; non-Unicode
         names never match. An absolute pattern gives absolute paths. Fails for more than 5,000,000 files.
+
+        Paths are sorted character by character, as in a shell: `f10.png` comes before `f2.png`. For numbered files,
+        such as the frames of a video, use `Transform.Sort(Files.Glob("*.png"))`, which compares numbers by value.
         """
         return glob_files(context, pattern)
 
