@@ -7,7 +7,8 @@ are never equal in the language, and the operations that compare keys warn about
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from datetime import datetime
 from decimal import Decimal
 from itertools import chain
@@ -18,17 +19,16 @@ from meshwit.plugins.collections.sort_keys import identities, identity
 
 WARNING_CODE: Final = "keys-differ"
 _NESTED: Final = frozenset((tuple, frozenset))
-_NAMELESS: Final = frozenset((str, type(None), type, *_NESTED))
-"""No string spells a value of these types."""
+_CONTAINERS: Final = frozenset((list, tuple, dict))
 
 
-def describe_lookalikes(keys: Collection[Hashable], values: Iterable[Any]) -> str:
+def describe_lookalikes(keys: Collection[Hashable], values: Collection[Any]) -> str:
     """A warning about two values that differ only in types; empty if there are none.
 
     Args:
         keys: the distinct `identities` of the values, in the same order.
     """
-    if not (readings := _find_readings(keys)):
+    if not (_mixes_types(values) and (readings := _find_readings(keys))):
         return ""
     first: dict[Hashable, tuple[Hashable, Any]] = {}
     for key, value in zip(keys, values, strict=True):
@@ -40,13 +40,14 @@ def describe_lookalikes(keys: Collection[Hashable], values: Iterable[Any]) -> st
 
 def describe_missed_lookalike(items: Sequence[Any], wanted: Any) -> str:
     """A warning about an item that differs only in types from a value that no item equals; else empty."""
-    if not isinstance(wanted, list | tuple | dict) and {type(wanted), type(None)}.issuperset(map(type, items)):
+    values = [wanted, *items]
+    if type(wanted) not in _CONTAINERS and {type(wanted), type(None)}.issuperset(map(type, items)):
         return ""
     try:
-        key, *others = identities([wanted, *items])
+        key, *others = identities(values)
     except ValueError:  # values such as images are no keys
         return ""
-    if not (readings := _find_readings([key, *others])):
+    if not (_mixes_types(values) and (readings := _find_readings([key, *others]))):
         return ""
     read = _replace(key, readings)
     for item, other in zip(items, others, strict=True):
@@ -68,16 +69,24 @@ def _describe(one: Any, other: Any) -> str:
     )
 
 
+def _mixes_types(values: Collection[Any]) -> bool:
+    """True if one value has a string where another has something else. This spares most keys the costly search."""
+    kinds = set(map(type, values)) - {type(None)}
+    if str in kinds and len(kinds) > 1:
+        return True
+    places: defaultdict[object, list[Any]] = defaultdict(list)
+    for value in () if _CONTAINERS.isdisjoint(kinds) else values:
+        if type(value) in _CONTAINERS:
+            for place, part in value.items() if type(value) is dict else enumerate(value):
+                places[place].append(part)
+    return any(map(_mixes_types, places.values()))
+
+
 def _find_readings(keys: Collection[Hashable]) -> dict[str, Hashable]:
     """The strings in these keys that spell another part of them, with that part."""
-    levels: list[Collection[Any]] = [keys]
-    kinds = set(map(type, keys))
-    while nested := not _NESTED.isdisjoint(kinds) and [part for part in levels[-1] if type(part) in _NESTED]:
-        levels.append(set(chain.from_iterable(nested)))
-        kinds.update(map(type, levels[-1]))
-    if str not in kinds or kinds <= _NAMELESS:
-        return {}
-    parts = set(chain.from_iterable(levels))
+    level, parts = keys, set(keys)
+    while level := set(chain.from_iterable(part for part in level if type(part) in _NESTED)):
+        parts |= level
     return {text: value for text in parts if type(text) is str for value in _read(text) if value in parts}
 
 
