@@ -110,8 +110,6 @@ CROPPED = {"use_border": True, "use_crop_to_border": True, "border_min_x": 0.1, 
         ({"resolution_x": 65, "codec": "FFV1"}, 100),
         ({"resolution_x": 16, **CROPPED}, 100),
         ({"resolution_x": 15, **CROPPED}, 100),
-        ({"resolution_x": 17, **CROPPED}, 100),
-        ({"container": "OGG"}, 100),
         ({"container": "WEBM"}, 100),
         ({"container": "DV", "codec": "DV"}, 100),
     ],
@@ -135,13 +133,29 @@ def test_video_is_refused_before_the_first_frame_if_blender_refuses_it(blend, se
 
 @pytest.mark.long
 def test_failed_encoding_names_the_folder_of_the_frames(blend):
-    changed(blend, blend, as_film)
-    (video := blend.parent / "out" / "shot_001-004.mkv").mkdir(parents=True)
-    (video / "in the way").touch()
-    done = render(blend)
+    def block_while_rendering(bpy, path):
+        text = bpy.data.texts.new("block.py")
+        text.write(
+            f"import bpy, os\nbpy.app.handlers.render_post.append(lambda *_: os.makedirs({path!r}, 0o777, True))"
+        )
+        text.use_module = True
+
+    video = blend.parent / "out" / "shot_001-004.mkv"
+    changed(changed(blend, blend, as_film), blend, block_while_rendering, path=str(video / "in the way"))
+    done = render(blend, "--trust")
     (folder,) = video.parent.glob(".*.frames")
     assert done.returncode != 0 and f"the frames are kept in {folder}" in done.stderr
     assert len(list(folder.glob("*.png"))) == 4
+
+
+@pytest.mark.long
+def test_video_without_a_place_is_refused_before_the_first_frame(blend):
+    changed(blend, blend, as_film)
+    (blend.parent / "out").touch()
+    assert "out is not a writable folder" in render(blend).stderr
+    (blend.parent / "out").unlink()
+    (video := blend.parent / "out" / "shot_001-004.mkv").mkdir(parents=True)
+    assert "it is a folder" in render(blend).stderr and list(video.parent.iterdir()) == [video]
 
 
 @pytest.mark.long

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import glob
+import os
 import shutil
 import time
 from collections.abc import Sequence
@@ -56,6 +57,8 @@ class RenderOutput:
         if video and work.again == [] and self._is_made(video):
             console.say(f"{video} already exists")
             return self.details
+        if video:
+            _check_writable(video)
         wanted = [number for number, path in self._paths.items() if self._is_wanted(number, path)]
         self.announce_replaced(wanted)
         if existing := self._paths.keys() - wanted:
@@ -171,6 +174,18 @@ class RenderOutput:
         if work.again is None or number in work.again:
             return True
         return not (self._is_made(path) or (path.is_file() and not work.plan.overwrite))
+
+
+def _check_writable(video: Path) -> None:
+    """Refuse a place for the video before the first frame, as Blender does. Raises CommandError."""
+    above = next(filter(os.path.exists, video.parents), video.parent)
+    if os.path.isdir(video):
+        problem = "it is a folder"
+    elif not (above.is_dir() and os.access(above, os.W_OK)):
+        problem = f"{above} is not a writable folder"
+    else:
+        return
+    raise CommandError(f"{video} cannot be written: {problem}", "choose another folder with --out")
 
 
 def _preview_order(numbers: Sequence[int]) -> list[int]:
