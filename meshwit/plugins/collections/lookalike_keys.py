@@ -84,7 +84,8 @@ def _mixes_types(values: Collection[Any]) -> bool:
 
 def _find_readings(keys: Collection[Hashable]) -> dict[str, Hashable]:
     """The strings in these keys that spell another part of them, with that part."""
-    level, parts = keys, set(keys)
+    level: set[Any] = set(keys)
+    parts = level.copy()
     while level := set(chain.from_iterable(part for part in level if type(part) in _NESTED)):
         parts |= level
     return {text: value for text in parts if type(text) is str for value in _read(text) if value in parts}
