@@ -81,10 +81,13 @@ def test_cancelled_multilayer_render_is_downloadable(desk, tmp_path):
     expect(page.get_by_text("3 of 4 frames").first).to_be_visible()
     image, label = page.locator(".sheet img").first, page.locator(".sheet button span").first
     image.scroll_into_view_if_needed()
-    wait_for(lambda: image.evaluate("image => image.naturalWidth"), "the preview")
-    with Image.open(io.BytesIO(image.screenshot())) as shown:
-        red, green, blue = shown.convert("RGB").getpixel((shown.width // 2, shown.height // 2))
-    assert red > 150 > max(green, blue)
+
+    def shows_red():  # an image has its size before it is painted
+        with Image.open(io.BytesIO(image.screenshot())) as shown:
+            red, green, blue = shown.convert("RGB").getpixel((shown.width // 2, shown.height // 2))
+        return red > 150 > max(green, blue)
+
+    wait_for(shows_red, "the preview")
     assert label.bounding_box()["y"] >= image.bounding_box()["y"] + image.bounding_box()["height"] - 1
     take_screenshots(page, tmp_path / "job")
 
