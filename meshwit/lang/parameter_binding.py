@@ -14,7 +14,14 @@ from meshwit.files.media_types import media_type_of
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Offer
 from meshwit.lang.types import CollectionType, ScriptType
-from meshwit.lang.value_conversion import convert_scalar, find_wire_type, is_instance, is_nan, is_pandas, list_items
+from meshwit.lang.value_conversion import (
+    convert_scalar,
+    is_instance,
+    is_nan,
+    is_pandas,
+    list_items,
+    list_rows,
+)
 from meshwit.moved_modules import use_released_name
 
 
@@ -90,7 +97,7 @@ def _to_builtin(value: Any, *, is_table: bool) -> Any:
         return kind(_to_builtin(one, is_table=is_table) for one in value)
     if kind is dict:
         return {name: _to_builtin(one, is_table=is_table) for name, one in value.items()}
-    if (kind is datetime.date and not is_table) or find_wire_type(kind):  # a date is also a literal of DateTimeOffset
+    if kind is datetime.date and not is_table:  # a date is also a literal of DateTimeOffset
         return value
     value = convert_scalar(value)
     return None if is_table and is_nan(value) else value
@@ -102,7 +109,7 @@ def _convert(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     if is_instance(value, "pandas.DataFrame"):
         if kind.name != "MapCollection":
             raise ValueError("a pandas DataFrame needs a parameter of the type MapCollection; else pass a column")
-        value = list_items(value)
+        value = list_rows(value)
     elif is_pandas(value) or is_instance(value, "numpy.ma.MaskedArray"):  # its masked values become None
         value = list_items(value) if takes_column and value.ndim == 1 else value
     elif is_instance(value, "numpy.ndarray") and is_list and value.ndim == 1:

@@ -60,6 +60,7 @@ class ScriptType:
         fails_late: a constructor that fails for its literal arguments fails in the run, where `Try` can hold it; the
             checker warns of it. For other types it is an error of the script.
         media: values are blobs, or like them: a result of this type is written to a file.
+        holds_any: parts of its values have no declared type, so `adopt` cannot convert them all.
     """
 
     name: str = ""
@@ -75,6 +76,7 @@ class ScriptType:
     wire: WireType | None = None
     media: bool = False
     fails_late: bool = False
+    holds_any: bool = False
 
     def holds(self, value: object) -> bool:
         """True if `value` is a value of this type as it is."""
@@ -144,6 +146,7 @@ class CollectionType(ScriptType):
         self.widens_to = frozenset(f"{name}Collection" for name in element.widens_to)
         self.literal_forms = "an array"
         self.media = element.media
+        self.holds_any = element.holds_any
         self.members = {"Count": Member("Int", len)}
 
     def holds(self, value: object) -> bool:

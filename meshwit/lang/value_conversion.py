@@ -6,7 +6,9 @@ has no counterpart stays as it is, so that the declared type or the codec can re
 
 from __future__ import annotations
 
+import copy
 import datetime
+import io
 import math
 import sys
 import uuid
@@ -15,6 +17,8 @@ from contextlib import suppress
 from decimal import Decimal
 from itertools import chain, islice
 from typing import Any, Final
+
+import msgspec
 
 from meshwit.blob import Blob
 from meshwit.codec import DEPTH_MAX, ITEMS_MAX, WireType
@@ -60,7 +64,7 @@ def is_instance(value: object, name: str) -> bool:
 def convert_scalar(value: Any) -> Any:
     """Return the script value for a number, string, date or the like; any other value unchanged."""
     kind = type(value)
-    if kind in _UNCHANGED:
+    if kind in _UNCHANGED or kind is list or kind is dict or kind is tuple or find_wire_type(kind) is not None:
         return value
     if is_instance(value, "numpy.generic") or (is_instance(value, "numpy.ndarray") and not value.ndim):
         return _convert_numpy_scalar(value)
@@ -103,15 +107,6 @@ def _warn_of_nanoseconds() -> None:
     warn("quality-lost", "a date or time span lost its nanoseconds, since scripts count in microseconds")
 
 
-def convert_value(value: Any, blobs: Any = None) -> Any:
-    """Return the script value for a value of unknown type, converted at every depth. Raises ValueError.
-
-    Args:
-        blobs: stores the files in records; see `ScriptType.adopt`.
-    """
-    return value if type(value) in _UNCHANGED else _Conversion(blobs).convert(value, 0)
-
-
 def list_items(value: Any) -> list[Any] | None:
     """Return the items of a collection, or the rows of a DataFrame, still to be converted. Raises ValueError.
 
@@ -129,7 +124,9 @@ def _iterate(value: Any) -> Any:
     if type(value) is list:
         return value
     if is_instance(value, "pandas.DataFrame"):
-        return _list_rows(value)
+        if not _has_labels(value):
+            _warn_of_row_numbers(value)
+        return list_rows(value)
     if is_pandas(value) and value.dtype.kind != "f":
         return (None if is_nan(item) else item for item in value)
     if is_instance(value, "numpy.matrix"):  # whose rows are matrices again
@@ -144,8 +141,8 @@ def _iterate(value: Any) -> Any:
     return value
 
 
-def _list_rows(frame: Any) -> list[dict[str, Any]]:
-    """A DataFrame's rows, with NULL for missing cells. The index becomes a column, unless it only numbers the rows."""
+def list_rows(frame: Any) -> list[dict[str, Any]]:
+    """Return a DataFrame's rows, with NULL for missing cells. An index of unnamed integers is left out."""
     if _has_labels(frame):
         frame = frame.reset_index(allow_duplicates=True)
     names = [*map(str, frame.columns)]
@@ -159,6 +156,13 @@ def _has_labels(table: Any) -> bool:
     return any(table.index.names) or table.index.dtype.kind not in "iu"
 
 
+def _warn_of_row_numbers(table: Any) -> None:
+    """Whether they are years or what a filter has left cannot be told, and must not decide the shape of a result."""
+    if not table.index.equals(sys.modules["pandas"].RangeIndex(len(table))):
+        advice = "keep it with `rename_axis(NAME)`, or drop it with `reset_index(drop=True)`"
+        warn("metadata-lost", f"the unnamed index of a pandas {type(table).__name__} was left out: {advice}")
+
+
 def is_nan(value: object) -> bool:
     """Whether a value is the `nan` with which pandas marks a missing cell."""
     return isinstance(value, float) and math.isnan(value)
@@ -166,6 +170,8 @@ def is_nan(value: object) -> bool:
 
 def find_entries(value: Any) -> Iterable[tuple[Any, Any]] | None:
     """Return the unconverted names and values of a mapping or a Series; None for anything else. Raises ValueError."""
+    if type(value) is dict:
+        return value.items()
     if is_instance(value, "pandas.Series"):
         if not value.index.is_unique:
             raise ValueError("a pandas Series is a Map only if its index has no name twice")
@@ -176,21 +182,35 @@ def find_entries(value: Any) -> Iterable[tuple[Any, Any]] | None:
 
 
 def detach_array(array: Any) -> Any:
-    """Return a plain numpy array that the activity which made it is unlikely to write again."""
+    """Return a plain numpy array that stands for its present contents, though its activity may fill it again."""
     plain = sys.modules["numpy"].asarray(array)
-    return plain.copy(order="K") if plain.flags.writeable and plain.nbytes < _COPIED_BYTES_MAX else plain
+    if not plain.flags.writeable:
+        return plain
+    # `plugins.array_copies` recognizes arrays by their identity.
+    return plain.copy(order="K") if plain.nbytes < _COPIED_BYTES_MAX else plain.view()
 
 
-class _Conversion:
-    """Converts one value."""
+class DeepConversion:
+    """Converts values of unknown type at every depth.
 
-    __slots__ = ("_blobs", "_count")
+    Args:
+        blobs: stores the files in records; see `ScriptType.adopt`.
+        keeps_containers: leave containers other than lists, tuples, dicts and records as they are.
 
-    def __init__(self, blobs: Any) -> None:
+    Attributes:
+        has_kept: it has left such a container.
+    """
+
+    __slots__ = ("_blobs", "_count", "_keeps_containers", "has_kept")
+
+    def __init__(self, blobs: Any, *, keeps_containers: bool = False) -> None:
         self._blobs = blobs
+        self._keeps_containers = keeps_containers
         self._count = 0
+        self.has_kept = False
 
-    def convert(self, value: Any, depth: int) -> Any:
+    def convert(self, value: Any, depth: int = 0) -> Any:
+        """Return the script value. Raises ValueError."""
         kind = type(value)
         if kind in _UNCHANGED:
             return value
@@ -201,30 +221,23 @@ class _Conversion:
         if kind is dict:
             return self._convert_map(value, depth)
         if (record := TYPES_OF_RECORDS.get(kind)) is not None:
-            return record.adopt(value, self._blobs)
+            return self._convert_record(record.adopt(value, self._blobs), depth)
         if find_wire_type(kind) is not None:
             return value
         if (plain := convert_scalar(value)) is not value:
             return self.convert(plain, depth + 1) if is_instance(value, "numpy.ndarray") else plain
-        return self._convert_container(value, depth)
-
-    def _convert_container(self, value: Any, depth: int) -> Any:
-        if is_instance(value, "numpy.ndarray"):
-            if value.dtype.kind not in "OVT" and not is_instance(value, "numpy.ma.MaskedArray"):
-                return detach_array(value)
-        elif is_instance(value, "pandas.Series"):
-            if _has_labels(value):
-                is_map = value.index.is_unique and all(isinstance(each, str) for each in value.index)
-                table = value.to_frame("value" if value.name is None else value.name)
-                return self.convert(dict(value.items()) if is_map else table, depth)
-        elif isinstance(value, Mapping):
-            return self._convert_map(dict(value.items()), depth)
-        elif isinstance(value, tuple):
-            return self.convert(tuple(value), depth)
-        elif not isinstance(value, (Sequence, Set, ValuesView, Iterator)) and not is_pandas(value):
+        if _is_sendable_array(value):
+            return detach_array(value)
+        if not (is_container(value) or (isinstance(value, Iterator) and not isinstance(value, io.IOBase))):
             return value
-        items = list_items(value)
-        return value if items is None else self._convert_items(items, depth)
+        if self._keeps_containers:
+            self.has_kept = True
+            return value
+        return self.convert(_to_builtin(value), depth)
+
+    def _convert_record(self, value: Any, depth: int) -> Any:
+        fields = self._convert_items([getattr(value, name) for name in value.__struct_fields__], depth)
+        return replace_fields(value, zip(value.__struct_fields__, fields, strict=True))
 
     def _convert_map(self, value: dict[Any, Any], depth: int) -> dict[Any, Any]:
         names = value if {str}.issuperset(map(type, value)) else map(convert_scalar, value)
@@ -240,6 +253,39 @@ class _Conversion:
         if depth > DEPTH_MAX or self._count > ITEMS_MAX:
             raise ValueError(f"the value is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
         return [self.convert(item, depth + 1) for item in items]
+
+
+def _is_sendable_array(value: Any) -> bool:
+    is_masked = is_instance(value, "numpy.ma.MaskedArray")
+    return is_instance(value, "numpy.ndarray") and value.dtype.kind not in "OVT" and not is_masked
+
+
+def _to_builtin(container: Any) -> Any:
+    """A list, tuple or dict with the items of any other container."""
+    if is_instance(container, "pandas.Series"):
+        if not _has_labels(container):
+            _warn_of_row_numbers(container)
+        elif container.index.is_unique and all(isinstance(each, str) for each in container.index):
+            return dict(container.items())
+        else:
+            return list_rows(container.to_frame("value" if container.name is None else container.name))
+    if isinstance(container, Mapping):
+        return dict(container.items())
+    return tuple(container) if isinstance(container, tuple) else list_items(container)
+
+
+def replace_fields(record: Any, fields: Iterable[tuple[str, Any]]) -> Any:
+    """Return a copy of a struct with these fields. Constructing it would run its `__post_init__` a second time."""
+    clone = copy.copy(record)
+    for name, value in fields:
+        msgspec.structs.force_setattr(clone, name, value)
+    return clone
+
+
+def is_container(value: object) -> bool:
+    """Whether a value that is no scalar holds items that can be read more than once."""
+    is_builtin = isinstance(value, (Mapping, Sequence, Set, ValuesView))
+    return is_builtin or is_pandas(value) or is_instance(value, "numpy.ndarray")
 
 
 def is_pandas(value: object) -> bool:

@@ -6,6 +6,7 @@ dicts and arrays are not, so code that meshwit does not ship gets copies. `plugi
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import dataclasses
 import sys
@@ -21,7 +22,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.codec import DEPTH_MAX, ITEMS_MAX, ItemStream
 from meshwit.lang.offer import Form, Parameter, Role
-from meshwit.lang.value_conversion import find_wire_type
+from meshwit.lang.value_conversion import find_wire_type, is_container, replace_fields
 from meshwit.lang.value_files import SCALAR_TYPES
 from meshwit.plugins.array_copies import copy_array
 from meshwit.plugins.controller import Implementation
@@ -123,18 +124,37 @@ def _view_read_only(array: Any) -> Any:
     return view
 
 
-def _find_shortcut(collection: Any) -> _Function | None:
-    """A function that copies a list, tuple or dict without looking at its items; None if they are nested."""
+def _find_shortcut(collection: Any, *, is_column: bool = False) -> _Function | None:
+    """A function that copies a list, tuple or dict without looking at its items; None if they are too irregular."""
     items = collection.values() if type(collection) is dict else collection
     kinds = set(map(type, items))
     if kinds <= _IMMUTABLE or (kinds == {tuple} and _IMMUTABLE.issuperset(map(type, chain.from_iterable(items)))):
         return copy.copy
-    if type(collection) is list and kinds in ({dict}, {list}):
-        cells = chain.from_iterable(map(dict.values, items) if dict in kinds else items)
-        if _IMMUTABLE.issuperset(map(type, cells)):
-            copy_row: _Function = dict.copy if dict in kinds else list.copy
-            return lambda rows: list(map(copy_row, rows))
-    return None
+    if type(collection) is not list or kinds not in ({dict}, {list}):
+        return None
+    if _IMMUTABLE.issuperset(map(type, chain.from_iterable(map(dict.values, items) if dict in kinds else items))):
+        copy_row: _Function = dict.copy if dict in kinds else list.copy
+        return lambda rows: list(map(copy_row, rows))
+    return None if is_column or list in kinds else _find_table_shortcut(collection)
+
+
+def _find_table_shortcut(table: list[dict[str, Any]]) -> _Function | None:
+    """The same for a table in which some columns hold collections."""
+    columns: dict[str, _Function] = {}
+    for name in {name for row in table for name, cell in row.items() if type(cell) not in _IMMUTABLE}:
+        cells = [row[name] for row in table if name in row]
+        if len(cells) < len(table) or (shortcut := _find_shortcut(cells, is_column=True)) is None:
+            return None
+        columns[name] = shortcut
+
+    def copy_table(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        copies = list(map(dict.copy, rows))
+        for name, copy_column in columns.items():
+            for row, cell in zip(copies, copy_column([row[name] for row in rows]), strict=True):
+                row[name] = cell
+        return copies
+
+    return copy_table
 
 
 class _Copying:
@@ -176,23 +196,23 @@ class _Copying:
         return type(value)([self.copy(item, depth + 1) for item in value])
 
     def _copy_object(self, value: Any, depth: int) -> Any:
-        """`copy.deepcopy` is the last choice, since it would copy the large arrays in an object."""
         if isinstance(value, msgspec.Struct):
-            return self._copy_fields(value, value.__struct_fields__, msgspec.structs.force_setattr, depth)
+            fields = ((name, self.copy(getattr(value, name), depth + 1)) for name in value.__struct_fields__)
+            return replace_fields(value, fields)
+        inner = _Copying(self._copy_inner_array, None)  # the ids in an encoded form mean nothing
         if dataclasses.is_dataclass(type(value)) and value.__dataclass_params__.frozen:
-            return self._copy_fields(
-                value, [each.name for each in dataclasses.fields(value)], object.__setattr__, depth
-            )
+            clone = copy.copy(value)
+            for field in dataclasses.fields(value):
+                object.__setattr__(clone, field.name, inner.copy(getattr(value, field.name), depth + 1))
+            return clone
         if (wire := find_wire_type(type(value))) is not None:
-            # The encoded form is new each time, so the ids in it mean nothing.
-            return wire.decode(_Copying(self._copy_array, None).copy(wire.encode(value), depth + 1))
-        try:
-            return copy.deepcopy(value)
-        except TypeError:  # a handle, such as a connection, which only inline activities can pass to each other
-            return value
+            return wire.decode(inner.copy(wire.encode(value), depth + 1))
+        if is_container(value):
+            with contextlib.suppress(Exception):  # any class may refuse to be copied, in its own way
+                return copy.deepcopy(value)
+        return value  # not a value of a script, but a model or a connection that one call passes to the next
 
-    def _copy_fields(self, value: Any, names: Sequence[str], assign: _Function, depth: int) -> Any:
-        clone = copy.copy(value)
-        for name in names:
-            assign(clone, name, self.copy(getattr(value, name), depth + 1))
-        return clone
+    def _copy_inner_array(self, array: Any) -> Any:
+        """An activity may fill a writable array again and return it in a new object, so nothing is kept of it."""
+        is_risky = array.flags.writeable and self._copy_array is copy_array
+        return array.copy(order="K") if is_risky else self._copy_array(array)

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
-from meshwit.lang.value_conversion import WIRE_TYPES
+from meshwit.lang.value_conversion import WIRE_TYPES, DeepConversion
 from meshwit.plugins.argument_copies import protect_arguments
 from meshwit.plugins.context import InlineContext
 from meshwit.plugins.controller import Controller, Implementation, read_controller
@@ -116,7 +116,11 @@ class Registry:
 
         def call(*values: Any) -> Any:
             result = function(*values) if at is None else function(*values[:at], context, *values[at:])
-            return result if returns is None else self.offer.types[returns].adopt(result, None)
+            if returns is None:
+                return result
+            kind = self.offer.types[returns]
+            result = kind.adopt(result, None)
+            return DeepConversion(None).convert(result) if kind.holds_any else result
 
         call.warns = at is not None  # type: ignore[attr-defined]  # see `lang.runtime.run_warnings`
         return call

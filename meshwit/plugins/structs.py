@@ -23,7 +23,7 @@ import msgspec
 from meshwit.codec import CodecError, WireType
 from meshwit.lang.offer import Activity, Form, Parameter
 from meshwit.lang.types import Member, ScriptType
-from meshwit.lang.value_conversion import convert_value
+from meshwit.lang.value_conversion import DeepConversion, replace_fields
 from meshwit.lang.value_text import TYPES_OF_RECORDS, quote_text
 from meshwit.plugins.annotations import Script, read_annotation
 
@@ -48,11 +48,13 @@ class StructType(ScriptType):
         TypeError: the annotation of a field is unknown to the language.
     """
 
+    holds_any = True
+
     def __init__(self, name: str, python_type: type[msgspec.Struct], literal_forms: str = "") -> None:
         self.name = name
         self.python_type = python_type
         self.literal_forms = literal_forms or f"{name}(...)"
-        hints = get_type_hints(python_type, include_extras=True)
+        self._hints = hints = get_type_hints(python_type, include_extras=True)
         self._fields = tuple(field.name for field in msgspec.structs.fields(python_type))
         self.members = {
             member_name(field): Member(_type_name(name, field, hints[field]), operator.attrgetter(field))
@@ -80,21 +82,20 @@ class StructType(ScriptType):
         kind = TYPES_OF_RECORDS.get(type(value))
         if kind is not self and isinstance(kind, StructType):  # a subclass that is a script type itself
             return kind.adopt(value, blobs)
-        refusals: list[str] = []
-        fields = [self._adopt_field(field, getattr(value, field), blobs, refusals) for field in self._fields]
-        try:
-            return self._decode(fields)
-        except msgspec.ValidationError as reason:
-            raise ValueError("; ".join(refusals) or str(reason)) from None
+        return replace_fields(value, ((each, self._adopt_field(value, each, blobs)) for each in self._fields))
 
-    def _adopt_field(self, field: str, value: object, blobs: Any, refusals: list[str]) -> object:
-        """The annotation has the last word, since it may allow more than its script type: `int` has no limits."""
+    def _adopt_field(self, record: object, field: str, blobs: Any) -> object:
+        """The annotation has the last word, as on arrival. It may differ from its script type: `int` has no limits."""
+        value, hint, refusal = getattr(record, field), self._hints[field], ""
         if value is not None and field in self._field_types:
             try:
-                return self._field_types[field].adopt(value, blobs)
-            except ValueError as reason:
-                refusals.append(f"field `{field}`: {reason}")
-        return convert_value(value, blobs)
+                return msgspec.convert(self._field_types[field].adopt(value, blobs), hint)
+            except (ValueError, msgspec.ValidationError) as reason:
+                refusal = str(reason)
+        try:
+            return msgspec.convert(DeepConversion(blobs).convert(value), hint)
+        except msgspec.ValidationError as reason:
+            raise ValueError(f"field `{field}`: {refusal or reason}") from None
 
     def literal(self, value: object) -> object:
         """Also accepts a dict keyed by field or member name, as in JSON parameters. Raises ValueError."""

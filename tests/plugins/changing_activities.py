@@ -81,6 +81,7 @@ KINDS = {
     "Deep": ("Map", lambda chance: {"inner": {"values": numbers(chance)}, "pixels": np.arange(6, dtype="u1")}),
     "Table": ("MapCollection", lambda chance: [row(chance) for _ in range(chance.choice([3, 40]))]),
     "Ragged": ("MapCollection", lambda chance: [row(chance), {"values": numbers(chance)}]),
+    "Tagged": ("MapCollection", lambda chance: [row(chance) | {"tags": numbers(chance), "at": {}} for _ in range(40)]),
     "Pair": ("Tuple", lambda chance: (1, numbers(chance))),
     "Pairs": ("TupleCollection", lambda chance: [("a", 1), ("b", numbers(chance))]),
     "Anything": ("Object", lambda chance: [sample(chance), (Basket(["fig"], np.ones(2)),), row(chance)]),

@@ -1,12 +1,15 @@
 """Results of activities arrive as script values, whatever library made them."""
 
 import collections
+import ctypes
 import datetime
 import enum
+import io
 import types
 from decimal import Decimal
 from typing import Annotated, Any, NamedTuple
 
+import msgspec
 import numpy as np
 import pandas as pd
 import pytest
@@ -54,6 +57,14 @@ class Model(ScriptRecord):
     weights: Matrix
     links: MatrixSparse
     log: Blob
+
+
+class Percent(ScriptRecord):
+    share: Double
+    raw: bytes = b""
+
+    def __post_init__(self):
+        msgspec.structs.force_setattr(self, "share", self.share * 100)
 
 
 class Level(enum.IntEnum):
@@ -133,6 +144,7 @@ CASES = {
     "Spans": ("TimeSpanCollection", lambda: [pd.Timedelta("-12h"), np.timedelta64(12, "h")], [DAY - NOON, NOON - DAY]),
     "Money": ("Decimal", lambda: np.int64(3), Decimal(3)),
     "Counter": ("Map", lambda: collections.Counter(np.array(["a", "a"])), {"a": 2}),
+    "NestedCounter": ("Object", lambda: {"words": collections.Counter("aa")}, {"words": {"a": 2}}),
     "Defaults": ("Object", lambda: collections.defaultdict(list, a=Names("b")), {"a": ["b"]}),
     "Proxy": ("MapCollection", lambda: [types.MappingProxyType({"a": Level.HIGH})], [{"a": 3}]),
     "NamedTuple": ("Array", lambda: [Range(np.int16(1), [np.float32(2)])], [(1, [2.0])]),
@@ -160,7 +172,7 @@ REFUSED = {
 
 class Results(Controller):
     types = (PointType(),)
-    buffer = np.zeros(2)
+    buffer, large = np.zeros(2), np.zeros(200_000)
 
     def declared(self):
         yield from super().declared()
@@ -186,6 +198,32 @@ class Results(Controller):
     def Fill(self, item: Int) -> Map:
         self.buffer[:] = item
         return {"filled": self.buffer}
+
+    @activity
+    def FillLarge(self, item: Int) -> Map:
+        self.large[:] = item
+        return {"plain": self.large, "wrapped": Point(self.large, 0.0)}
+
+    @activity
+    def Head(self, filled: Map) -> DoubleCollection:
+        return filled["plain"][0], filled["wrapped"].x[0]
+
+    @activity
+    def Load(self, item: Int) -> Map:
+        return {"frame": sales(), "file": io.StringIO("text"), "deep": {"n": np.int64(item)}, "c": ctypes.py_object(1)}
+
+    @activity
+    def Use(self, loaded: Map) -> Int:
+        loaded["frame"].loc[:, "sold"] *= 2
+        return loaded["frame"].sold.sum() + len(loaded["file"].getvalue())
+
+    @activity(inline=True)
+    def Share(self) -> Percent:
+        return Percent(np.float64(0.5), b"abc")
+
+    @activity
+    def Years(self) -> Map:
+        return {"sold": pd.Series({2020: 1, 2021: 2})}
 
     @activity
     def Precise(self) -> DateTime:
@@ -229,6 +267,33 @@ def test_scripts_use_an_array_of_integers_in_a_map(scripts):
 def test_an_activity_may_fill_the_same_array_again(scripts):
     outcome = scripts.run("Job:Main() { Array:all = Grid.ForEach(i in Int.Range(0, 200)) => Results.Fill(i); }")
     assert [each["filled"][0] for each in outcome.variables["all"]] == list(range(200))
+
+
+def test_the_next_call_sees_a_large_array_that_was_filled_again(scripts):
+    heads = scripts.value("Grid.ForEach(i in Int.Range(0, 5)) => Results.Head(Results.FillLarge(i))")
+    assert heads == [[i, i] for i in range(5)]
+
+
+def test_calls_of_one_task_pass_any_object_to_each_other(scripts):
+    outcome = scripts.run("""
+        Job:Main() { Array:all = Grid.ForEach(i in [1, 2]) => Twice(i); }
+        Job:Twice(Int:i) { Map:m = Results.Load(i); Return(Results.Use(m), Results.Use(m), m.Deep.N + 1, m.Frame); }
+    """)
+    assert outcome.variables["all"] == [(18, 18, 2, SALES), (18, 18, 3, SALES)]
+
+
+def test_sums_add_converted_results(scripts):
+    assert scripts.value("Grid.Sum(i in Int.Range(0, 200)) => Results.NestedCounter()") == {"words": {"a": 400}}
+
+
+def test_a_record_is_not_constructed_again(scripts):
+    share = scripts.value("Results.Share()")
+    assert (type(share.share), share.share, share.raw) == (float, 50, b"abc")
+
+
+def test_lost_labels_are_reported(scripts, caplog):
+    assert scripts.value("Results.Years()") == {"sold": [1, 2]}
+    assert "rename_axis" in caplog.text
 
 
 def test_lost_nanoseconds_are_reported(scripts, caplog):

@@ -181,9 +181,9 @@ def test_typeset_words_are_found_in_every_format(runner, name):
     assert [find_names(runner, word) for word in WORDS.split()] == [[name]] * 7
 
 
-def test_pdf_loses_ligatures_and_soft_hyphens_but_keeps_numbers_apart(runner):
+def test_pdf_loses_ligatures_but_keeps_the_hyphens_that_it_draws(runner):
     figure = Figure()
-    figure.text(0.1, 0.5, "o\ufb03ce Bau-amt 10-12")
+    figure.text(0.1, 0.5, "o\ufb03ce Smith-Jones 10-12")
     with matplotlib.rc_context({"pdf.fonttype": 42}):
         figure.savefig(runner.root / "a.pdf")
     writer = pypdf.PdfWriter(clone_from=runner.root / "a.pdf")
@@ -192,7 +192,7 @@ def test_pdf_loses_ligatures_and_soft_hyphens_but_keeps_numbers_apart(runner):
         mapping.set_data(re.sub(rb"(?i)<002d>(?=[^\[\n]*\])", b"<00ad>", font["/ToUnicode"].get_data()))
         font.get_object()[NameObject("/ToUnicode")] = writer._add_object(mapping)
     writer.write(runner.root / "a.pdf")
-    assert runner("Document.Text", "a.pdf") == "office Bauamt 10-12"
+    assert runner("Document.Text", "a.pdf") == "office Smith-Jones 10-12"
 
 
 @pytest.mark.parametrize("syntax", [False, True])

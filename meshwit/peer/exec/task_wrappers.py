@@ -1,4 +1,5 @@
-"""Wraps a task's function in a worker process: gives it its files, defers its write, or sums it over a group."""
+"""Wraps a task's function in a worker process: converts its result, gives it its files, defers its write, or sums it
+over a group."""
 
 from __future__ import annotations
 
@@ -13,12 +14,14 @@ from meshwit.files.access_log import TASK_ENTRIES
 from meshwit.files.received_files import DEFERRED_WRITE, PREPARED_RUN
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.exception_messages import exception_message, type_name
+from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import Grouping
 from meshwit.lang.runtime.partial_sums import Total
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.lang.value_conversion import DeepConversion
 from meshwit.lang.value_text import short_text
 from meshwit.plugins.context import Context
-from meshwit.plugins.registry import Registry
+from meshwit.plugins.registry import OWN, Registry
 
 Task: TypeAlias = Callable[[Any], Any]
 TOTAL_BYTES_MAX: Final = 4096
@@ -37,7 +40,7 @@ def load_wrapped(
     """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files, groups or columns."""
     offer = registry.offer
     if packed[0] != "wrapped":
-        return load_task(packed, captured, offer, function_of)
+        return _load_converting(packed, captured, offer, function_of, context)
     _, inner, has_files, grouping = packed
     is_lone_call = inner[0] == "invoke" and all(each[0] in ("load", "constant") for each in inner[3])
     context.takes_columns = is_lone_call and grouping is None and not context.plain_results
@@ -56,7 +59,7 @@ def load_wrapped(
 
         return defer
 
-    compute = load_task(inner, captured, offer, function_or_deferred)
+    compute = _load_converting(inner, captured, offer, function_or_deferred, context)
     if grouping is not None:
         compute = _wrap_with_sum(compute, Grouping(*grouping), context, codec)
 
@@ -70,6 +73,46 @@ def load_wrapped(
         if context.run_request is not None:
             writes.append([context.run_reply])
         return (DEFERRED_WRITE, value, writes.pop()) if writes else value
+
+    return run
+
+
+def _load_converting(
+    packed: list[Any],
+    captured: list[Any],
+    offer: Offer,
+    function_of: Callable[[str, int], Callable[..., Any]],
+    context: Context,
+) -> Task:
+    """As `load_task`, but converts the parts of results that have no declared type.
+
+    Within a task, one activity may pass a DataFrame or the like to the next, so those are converted only at its end.
+    """
+    has_kept = False
+
+    def converting_function(name: str, form: int) -> Callable[..., Any]:
+        function, activity = function_of(name, form), offer.activities[name]
+        returns = activity.forms[form].returns
+        is_own = activity.controller.startswith(OWN) and (name != "Python.Call" or context.for_program)
+        if is_own or returns is None or not offer.types[returns].holds_any:
+            return function
+
+        def call(*values: Any) -> Any:
+            nonlocal has_kept
+            conversion = DeepConversion(context.blobs, keeps_containers=True)
+            result = conversion.convert(function(*values))
+            has_kept |= conversion.has_kept
+            return result
+
+        return call
+
+    compute = load_task(packed, captured, offer, converting_function)
+
+    def run(item: Any) -> Any:
+        nonlocal has_kept
+        has_kept = False
+        result = compute(item)
+        return DeepConversion(context.blobs).convert(result) if has_kept else result
 
     return run
 

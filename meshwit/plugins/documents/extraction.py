@@ -44,8 +44,8 @@ _WORD_HIDDEN: Final = {"del", "moveFrom", "pPr", "Fallback"}
 _WORD_MARKS: Final = {"p": "\n", "br": "\n", "cr": "\n", "tab": "\t", "ptab": "\t", "noBreakHyphen": "-"}
 _PDF_CHARACTERS: Final = {0x02: "", 0xFFFE: "", 0x0D: ""}
 """PDFium marks a hyphen at a line end with the first two."""
-_PDF_DRAWN_HYPHEN: Final = re.compile(r"\xad(?:(?<=\d.)|(?=\d))")
-"""Some fonts map their hyphen to the soft one. Removing that would join the numbers in 10-12."""
+_PDF_DRAWN_HYPHEN: Final = re.compile(r"\xad(?!\n)")
+"""A PDF holds what is drawn, so a soft hyphen within a line comes from a font that maps its hyphen to that one."""
 
 
 def read_pages(file: Path, what: str, password: str) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from meshwit.lang.map_key_matching import known_name
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, Member, ScriptType, describe
-from meshwit.lang.value_conversion import are_plain_maps, convert_value, find_entries
+from meshwit.lang.value_conversion import are_plain_maps, convert_scalar, find_entries
 from meshwit.lang.value_text import text_of
 
 _SHOWN_MAX = 20
@@ -17,6 +17,7 @@ class MapType(ScriptType):
     """Values by name."""
 
     name = "Map"
+    holds_any = True
     element = "Tuple"
     index = "String"
     indexed = "Object"
@@ -35,8 +36,9 @@ class MapType(ScriptType):
         return super().coerce(value)
 
     def adopt(self, value: object, blobs: Any) -> object:
-        entries = find_entries(value)
-        return self.coerce(value if entries is None else convert_value(dict(entries), blobs))
+        if (entries := find_entries(value)) is None:
+            return self.coerce(value)
+        return self.coerce({convert_scalar(name): convert_scalar(each) for name, each in entries})
 
     def member(self, name: str) -> Member | None:
         """The value under that name: `frame_rate` also as `FrameRate`."""

@@ -15,7 +15,7 @@ from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, Member, ScriptType, article, describe
-from meshwit.lang.value_conversion import convert_scalar, convert_value, list_items
+from meshwit.lang.value_conversion import convert_scalar, list_items
 from meshwit.lang.value_files import are_plain
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.variables.maps import MapType, merge_maps, named_value
@@ -121,6 +121,7 @@ class ObjectType(ScriptType):
     """Any value. Operations on it are checked while the job runs."""
 
     name = "Object"
+    holds_any = True
     element = "Object"
     index = "Object"
     literal_forms = "any value"
@@ -129,7 +130,7 @@ class ObjectType(ScriptType):
         return True
 
     def adopt(self, value: object, blobs: Any) -> object:
-        return convert_value(value, blobs)
+        return convert_scalar(value)
 
     def text(self, value: Any) -> str:
         return text_of(value)
@@ -150,6 +151,7 @@ class TupleType(ScriptType):
     """A few values of any types, available as `t.Item1`, `t.Item2` and so on."""
 
     name = "Tuple"
+    holds_any = True
     element = "Object"
     literal_forms = "Tuple(...)"
     members = {"Count": Member("Int", len)}
@@ -168,7 +170,7 @@ class TupleType(ScriptType):
 
     def adopt(self, value: object, blobs: Any) -> object:
         items = list_items(value)
-        return self.coerce(value) if items is None else tuple(convert_value(items, blobs))
+        return self.coerce(value) if items is None else tuple(map(convert_scalar, items))
 
     def member(self, name: str) -> Member | None:
         found = _ITEM.fullmatch(name)
@@ -191,6 +193,7 @@ class ArrayType(ScriptType):
     """Any number of values of any types."""
 
     name = "Array"
+    holds_any = True
     aliases = ("Results",)
     collection = False
     element = "Object"
@@ -201,12 +204,11 @@ class ArrayType(ScriptType):
         return type(value) is list
 
     def literal(self, value: object) -> object:
-        items = list_items(value)
-        return self.coerce(value) if items is None else items
+        return self.adopt(value, None)
 
     def adopt(self, value: object, blobs: Any) -> object:
         items = list_items(value)
-        return self.coerce(value) if items is None else convert_value(items, blobs)
+        return self.coerce(value) if items is None else list(map(convert_scalar, items))
 
     def text(self, value: Any) -> str:
         return text_of(value)
@@ -236,6 +238,8 @@ class BlobType(ScriptType):
 
     def adopt(self, value: object, blobs: Any) -> object:
         if isinstance(value, (bytes, bytearray, memoryview)):
+            if blobs is None:
+                raise ValueError(f"an inline activity cannot store bytes as {article(self.name)} {self.name}")
             return blobs.put(value, self.natural_media_type)
         return self.coerce(value)
 
