@@ -40,6 +40,7 @@ from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.jobs.device_interface import JobDevice
+from meshwit.peer.jobs.installation.install_holds import InstallHolds
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.jobs.mesh_interface import JobMesh, NoMesh
 from meshwit.peer.leader.leader_service import LeaderService
@@ -60,7 +61,7 @@ from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.durability import Safety
 from meshwit.peer.transport.buffer_pool import MAPPED_BYTES_MIN
 from meshwit.peer.transport.frames import Channel, FrameTarget
-from meshwit.plugins.packages import first_package_change
+from meshwit.plugins.packages import ChangeCheck, package_of
 from meshwit.plugins.registry import Registry, controller_versions
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.requirements.allowed_functions import function_capabilities
@@ -139,6 +140,7 @@ class JobEngine:
         services: job services.
         routes: routes to linked peers.
         outside: routes to devices of other meshes; None until the exchange is used.
+        install_holds: the packages that `meshwit install` is replacing.
     """
 
     services: JobServices
@@ -165,6 +167,7 @@ class JobEngine:
             "codec_setup": self._worker_setup(),
             "idle_s": settings.idle_s,
         }
+        self.install_holds = InstallHolds(settings.journal)
         self._pool = WorkerPool(settings.workers, **self._pool_options)
 
     def _worker_setup(self) -> dict[str, Any]:
@@ -254,7 +257,7 @@ class JobEngine:
             sandbox=settings.sandbox,
             environments_bytes=settings.environments_bytes,
             private=[settings.journal] if settings.journal else [],
-            package_change=lambda controllers: first_package_change(controllers, self._packages),
+            package_change=ChangeCheck(self._packages),
         )
         self.services = JobServices(self.device, self.mesh)
         self.leader_service.blobs = self.blobs
@@ -283,7 +286,11 @@ class JobEngine:
 
     def _owners(self) -> dict[str, ControllerVersion]:
         versions = controller_versions(self.registry)
-        return {name: ControllerVersion(one, versions.get(one, "")) for name, one in self.registry.owners.items()}
+        builds = {name: package.build for name, package in self._packages.items()}
+        return {
+            name: ControllerVersion(one, versions.get(one, ""), builds.get(package_of(one), ""))
+            for name, one in self.registry.owners.items()
+        }
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -47,6 +47,7 @@ from meshwit.peer.trust.certificates import expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.profile_store import Home, Profile
+from meshwit.plugins.packages import RESTART_ADVICE
 from meshwit.system import SYSTEM
 from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, staging_folder, update_state
 from meshwit.version import __version__
@@ -168,13 +169,19 @@ class MeshPeer:
     async def _watch_installs(self, parts: PeerComponents, folder: Path) -> None:
         """Restart when idle if the installed controllers differ from the loaded ones."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
+
+        def restart_if_idle(changes: str) -> bool:
+            if SYSTEM.can_exec and not services.busy_jobs and not self.count_dependent_jobs():
+                self._restart(parts, folder, f"{changes.removesuffix(RESTART_ADVICE)}: restarting to use it")
+            return self.starts_again
+
+        parts.jobs.on_outdated = restart_if_idle
         while SYSTEM.can_exec:
             while watch.is_unchanged():
                 await next_tick(FIRST_SIGN_EVERY_S)
             await next_tick(INSTALLS_EVERY_S)
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
-            if changes and not services.busy_jobs and not self.count_dependent_jobs():
-                self._restart(parts, folder, f"{changes}: restarting to use it")
+            if changes and restart_if_idle(changes):
                 return
 
     async def _watch_updates(self, parts: PeerComponents, folder: Path) -> None:

@@ -35,6 +35,7 @@ from meshwit.peer.delivery.routes import delivery_routes
 from meshwit.peer.delivery.training_jobs import TrainingJobs
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.exchange.service import ExchangeService
+from meshwit.peer.jobs.installation.package_surveys import PackageSurveys
 from meshwit.peer.jobs.job_requests import sandbox_of, settings_of
 from meshwit.peer.jobs.queue.cluster_watch import watch_clusters
 from meshwit.peer.jobs.queue.queued_jobs import QueuedJobs
@@ -255,6 +256,7 @@ async def running_parts(
                 *delivery_routes(deliveries, scheduled),
                 *python_jobs.routes,
                 parts.health.route,
+                PackageSurveys(jobs).route,
                 *exchange.routes,
             ],
             usage=monitor.usage,
@@ -386,6 +388,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         slots=options.slots if options.slots is not None else usable_cores(),
         when=options.when or "always",
         open=options.open,
+        builds={name: package.build for name, package in installed().packages.items() if package.build},
     )
     length = len(encode(profile))
     if length > RECORD_BYTES_MAX - _ADDRESSES_BYTES:

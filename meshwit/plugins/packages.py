@@ -1,20 +1,27 @@
-"""Installed controller packages: their versions, compatibility, and changes since this process started.
+"""Installed controller packages: their versions, builds, compatibility, and changes since this process started.
 
-A package may be replaced while a peer runs. The peer keeps its imported code, but a new worker process would import
-different code, so both compare what is installed with what the peer found at startup.
+A package may be replaced or edited while a peer runs. The peer keeps its imported code, but a new worker process would
+import different code, so both compare what is installed with what the peer found at startup.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
+import time
 from collections.abc import Iterable, Mapping
 from importlib import metadata
+from typing import Final
 
 import msgspec
 
+from meshwit.plugins.builds import PackageFile, name_build, read_contents
+
 GROUP = "meshwit.controllers"
 """Entry points of this group name controllers."""
+RESTART_ADVICE: Final = ": restart the peer"
+_PAUSE_PER_CHECK: Final = 10
+"""A `ChangeCheck` pauses this many times as long as it took. Lower slows short steps of a package with many files."""
 
 
 class ControllerPackage(msgspec.Struct, frozen=True):
@@ -23,13 +30,16 @@ class ControllerPackage(msgspec.Struct, frozen=True):
     Attributes:
         distribution: its name.
         version: its version.
-        files: digest of its list of files, which holds a hash of each; two builds of one version differ in it. Empty if
-            there is no list.
+        files: digest of the installer's list of files, which shows that it was installed again. Empty if there is none.
+        build: see `plugins.builds`; empty for meshwit itself, whose peers compare `JOB_PROTOCOL`.
+        contents: the files of that build.
     """
 
     distribution: str
     version: str
     files: str = ""
+    build: str = ""
+    contents: tuple[PackageFile, ...] = ()
 
 
 def package_of(reference: str) -> str:
@@ -64,46 +74,52 @@ def _numbers(version: str) -> list[int]:
     return numbers
 
 
-def installed_packages(points: Iterable[metadata.EntryPoint] | None = None) -> dict[str, ControllerPackage]:
+def installed_packages(
+    points: Iterable[metadata.EntryPoint] | None = None, *, is_temporary: bool = False
+) -> dict[str, ControllerPackage]:
     """The distributions that are installed now and have controllers, by the package that they import from.
 
     Args:
         points: the entry points of `GROUP`, if the caller has just read them.
+        is_temporary: their files are about to be removed, so no digests are stored.
     """
-    read: dict[int, ControllerPackage] = {}  # the points of a distribution share one object, which is slow to read
-    found: dict[str, ControllerPackage] = {}
+    grouped: dict[int, tuple[metadata.Distribution, set[str]]] = {}  # the points of a distribution share one object
     for point in metadata.entry_points(group=GROUP) if points is None else points:
         if point.dist is not None:
-            package = read.get(id(point.dist)) or _read(point.dist)
-            found[package_of(point.value)] = read[id(point.dist)] = package
+            grouped.setdefault(id(point.dist), (point.dist, set()))[1].add(package_of(point.value))
+    found: dict[str, ControllerPackage] = {}
+    for distribution, names in grouped.values():
+        package = _read_metadata(distribution)
+        if package_of(__name__) not in names:
+            contents = read_contents(distribution, names, is_temporary=is_temporary)
+            package = msgspec.structs.replace(package, build=name_build(distribution, contents), contents=contents)
+        found |= dict.fromkeys(sorted(names), package)
     return found
 
 
 def describe_change(package: ControllerPackage) -> str:
-    """Describe how an installed package has changed; empty if it has not."""
-    now = _current_package(package)
+    """Describe how an installed package has changed; empty if it has not.
+
+    Added files do not count: an activity may keep a download beside its module, which must not fail its own job.
+    """
+    now = _current_metadata(package)
     if now is None:
         return f"{package.distribution} {package.version} was uninstalled since this peer started"
-    if now == package:
-        return ""
-    started = f"with {package.version}" if now.version != package.version else "with another build of it"
-    return f"{now.distribution} {now.version} was installed since this peer started {started}: restart the peer"
+    if (now.version, now.files) != (package.version, package.files):
+        started = f"with {package.version}" if now.version != package.version else "with another build of it"
+        return f"{now.distribution} {now.version} was installed since this peer started {started}{RESTART_ADVICE}"
+    if edited := next((each.name for each in package.contents if each.has_changed()), ""):
+        return f"{edited} of {package.distribution} was changed since this peer started{RESTART_ADVICE}"
+    return ""
 
 
 def advertised_version(package: ControllerPackage) -> str:
-    """The package version that a peer advertises. If the package was replaced, this is a message that matches no
+    """The package version that a peer advertises. If the package has changed, this is a message that matches no
     version, so peers of all releases exclude this one and show it as the reason."""
-    now = _current_package(package)
-    if now == package:
+    if not describe_change(package):
         return package.version
-    return f"replaced by {now.version}: restart the peer" if now is not None else "uninstalled"
-
-
-def _current_package(package: ControllerPackage) -> ControllerPackage | None:
-    try:
-        return _read(metadata.distribution(package.distribution))
-    except metadata.PackageNotFoundError:
-        return None
+    now = _current_metadata(package)
+    return f"replaced by {now.version}{RESTART_ADVICE}" if now is not None else "uninstalled"
 
 
 def first_package_change(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:
@@ -112,7 +128,32 @@ def first_package_change(references: Iterable[str], packages: Mapping[str, Contr
     return next(filter(None, (describe_change(package) for package in found if package is not None)), "")
 
 
-def _read(distribution: metadata.Distribution) -> ControllerPackage:
+class ChangeCheck:
+    """`first_package_change` for every step of every job, in a bounded part of the time."""
+
+    def __init__(self, packages: Mapping[str, ControllerPackage]) -> None:
+        self._packages = packages
+        self._trusted_until: dict[str, float] = {}
+
+    def __call__(self, references: Iterable[str]) -> str:
+        """Describe the first change among these controllers' packages; empty if none."""
+        for name in dict.fromkeys(map(package_of, references)):
+            if name in self._packages and time.monotonic() >= self._trusted_until.get(name, 0.0):
+                began = time.thread_time()
+                if change := describe_change(self._packages[name]):
+                    return change
+                self._trusted_until[name] = time.monotonic() + (time.thread_time() - began) * _PAUSE_PER_CHECK
+        return ""
+
+
+def _current_metadata(package: ControllerPackage) -> ControllerPackage | None:
+    try:
+        return _read_metadata(metadata.distribution(package.distribution))
+    except metadata.PackageNotFoundError:
+        return None
+
+
+def _read_metadata(distribution: metadata.Distribution) -> ControllerPackage:
     files = distribution.read_text("RECORD")
     digest = hashlib.blake2b(files.encode(), digest_size=8).hexdigest() if files else ""
     return ControllerPackage(distribution.name, distribution.version, digest)

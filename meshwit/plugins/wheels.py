@@ -23,7 +23,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 
 from meshwit.environments.installer import find_uv
 from meshwit.lazy import is_installed
-from meshwit.plugins.packages import GROUP
+from meshwit.plugins.packages import GROUP, ControllerPackage, installed_packages
 from meshwit.version import __version__
 
 _STDERR_CHARS: Final = 2_000
@@ -60,6 +60,14 @@ def controllers_in(wheel: Path) -> list[str]:
     return [value.strip() for _, value in points.items(GROUP)] if points.has_section(GROUP) else []
 
 
+def packages_in(wheel: Path) -> dict[str, ControllerPackage]:
+    """What `installed_packages` will find of a wheel once it is installed."""
+    with tempfile.TemporaryDirectory() as folder, zipfile.ZipFile(wheel) as archive:
+        archive.extractall(folder)
+        points = [each for info in metadata.distributions(path=[folder]) for each in info.entry_points]
+        return installed_packages([each for each in points if each.group == GROUP], is_temporary=True)
+
+
 def requirements_of(wheel: Path) -> list[str]:
     """What a wheel depends on."""
     return message_from_string(_read_metadata(wheel, "METADATA")).get_all("Requires-Dist", [])
@@ -90,6 +98,7 @@ def install_wheel(name: str, data: bytes, offered: Mapping[str, bytes] | None = 
                 _install_dependencies(requirements_of(wheel), links)
         verify_wheel(wheel)
         install_packages("--no-deps", "--force-reinstall", str(wheel))
+    installed_packages()  # large files are read now, so that the peer restarts quickly
 
 
 def verify_wheel(wheel: Path) -> None:

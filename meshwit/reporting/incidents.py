@@ -212,6 +212,8 @@ class JobIncidents:
             yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json lists them"
         if any(_OTHER_VERSION in reason for reason in self.left_out.values()):
             yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
+        elif any(events.OTHER_BUILD in reason for reason in self.left_out.values()):
+            yield "to use all of your devices, put one build on them: meshwit install PACKAGE"
 
     def json(self) -> dict[str, Any]:
         """The incidents as JSON data."""

@@ -22,6 +22,7 @@ from meshwit.client.errors import CommandError
 from meshwit.client.local_fallback_notice import format_notices
 from meshwit.model.display_text import DEVICES_NAMED_MAX, list_some
 from meshwit.peer.control.api import MeshView, PeerView
+from meshwit.peer.control.views import check_builds
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
 from meshwit.requirements.expressions import Requirement, parse_requirement
 from meshwit.requirements.installed_programs import expand_program_names, undecided_conditions
@@ -81,7 +82,8 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
         console.say(capable.summary())
     if mesh.open:
         console.say(colorize(OPEN, "red", console.stderr()))
-    for text in (*format_notices(mesh.notices), *format_pending_devices(mesh.pending), *format_offers(mesh.offers)):
+    notices = format_notices([*mesh.notices, *check_builds(views)])
+    for text in (*notices, *format_pending_devices(mesh.pending), *format_offers(mesh.offers)):
         console.say(text)
     if mesh.other_meshes:
         console.say(format_other_meshes(mesh))

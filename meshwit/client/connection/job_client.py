@@ -23,7 +23,7 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lazy import lazy_module
 from meshwit.model.job_variables import current_environment
 from meshwit.outcome import Outcome
-from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.api import InstallingError, OutdatedPeerError, PeerError
 from meshwit.peer.control.job_messages import (
     MESSAGE_BYTES_MAX,
     Accepted,
@@ -402,7 +402,8 @@ def refusal_error(reply: ToClient, asked: Submit | Attach | Plan | None = None) 
         case JobRefused(message=message, hint=hint, reason="parameter"):
             return ArgumentsRefusedError(message, hint)
         case JobRefused(message=message, hint=hint):
-            return PeerError(message, hint)
+            kind = InstallingError if reply.is_installing else OutdatedPeerError if reply.is_outdated else PeerError
+            return kind(message, hint)
     return PeerLostError(f"the peer answers {type(reply).__name__}", "it may run a different version: restart it")
 
 

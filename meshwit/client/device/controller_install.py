@@ -6,12 +6,14 @@ import contextlib
 import io
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from meshwit.client import console
-from meshwit.client.connection.control_client import first_peer
+from meshwit.client.connection.control_client import ControlClient, first_peer
+from meshwit.client.device.blocking_jobs import has_build
+from meshwit.client.device.install_hold import holding_jobs, survey
 from meshwit.client.device.peer_names import sanitize_name
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
@@ -22,15 +24,19 @@ from meshwit.environments.recipes import missing_wheels
 from meshwit.environments.repacking import write_wheel
 from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.plugins.packages import installed_packages
+from meshwit.peer.control.package_messages import PackageReport
+from meshwit.plugins.packages import ControllerPackage, package_of
 from meshwit.plugins.wheels import (
     InstallError,
     build_wheel,
     controllers_in,
     install_wheel,
+    packages_in,
     requirements_of,
     verify_wheel,
 )
+
+T = TypeVar("T")
 
 OFFERED_BYTES_MAX: Final = 200 * 10**6
 """Larger dependencies are left to the index, since the others pass through memory."""
@@ -41,42 +47,48 @@ READY_WITHIN_S: Final = 30.0
 """Time allowed for peers to restart. Busy peers restart later."""
 
 
-def install_package(package: Path) -> None:
-    """Build, test and install a folder or wheel, and wait for peers to load it. Raises CommandError."""
+def install_package(package: Path, *, wait: bool = False) -> None:
+    """Build, test and install a folder or wheel, and wait for peers to load it.
+
+    Raises CommandError, also if jobs use the installed version, unless told to `wait` for them.
+    """
     if not package.exists():
         raise CommandError(f"there is no {package}", "pass the folder created by `meshwit new controller`")
-    client = first_peer()
-    known = [] if client is None else client.peers()
-    peers = [one for one in known if one.state == "alive"]
     console.say(f"building and testing {package}; that may need the package index")
     with tempfile.TemporaryDirectory() as folder:
         try:
             wheel = build_wheel(package, Path(folder))
-            controllers = controllers_in(wheel)
-            if not controllers:
+            if not controllers_in(wheel):
                 raise CommandError(f"{package} has no controllers", "see docs/guides/controllers.md")
-            verify_wheel(wheel)
-            lacking = _install_remotely(wheel, [one for one in peers if one.own and not one.me])
-            before = installed_packages()
-            install_wheel(wheel.name, wheel.read_bytes())
+            if (client := first_peer()) is None:
+                install_wheel(wheel.name, wheel.read_bytes())
+                console.say("installed on this device; no peer is running here, so other devices were not asked")
+            else:
+                _install_on_mesh(client, wheel, wait=wait)
         except InstallError as reason:
             raise CommandError(f"{package} cannot be installed: {reason}", code=ExitCode.FAILED) from None
-        version = wheel.name.split("-")[1]
-    if client is None:
-        console.say("installed on this device; no peer is running here, so other devices were not asked")
-    else:
-        wanted = [one for one in peers if (one.own or one.me) and one.name not in lacking]
-        lacking += find_unready_peers(
-            wanted, dict.fromkeys(controllers, version), is_new=installed_packages() != before
-        )
-        if away := [sanitize_name(one.name) for one in known if one.own and one.state != "alive"]:
-            console.say(f"offline: {', '.join(away)}; run this again when they are back")
-        if others := [sanitize_name(one.name) for one in peers if not (one.own or one.me)]:
-            console.say(f"skipped, since they are not yours: {', '.join(others)}")
-    if lacking:
-        raise CommandError(f"not ready on {', '.join(map(sanitize_name, lacking))}", code=ExitCode.FAILED)
+        except PeerError as error:
+            raise CommandError(error.message, error.hint, code=ExitCode.FAILED) from None
     for script in sorted(package.glob("*.wit"))[:1]:
         console.say(f"next: meshwit run {script}")
+
+
+def _install_on_mesh(client: ControlClient, wheel: Path, *, wait: bool) -> None:
+    new = packages_in(wheel)
+    with holding_jobs(client, new, wait=wait) as devices:
+        verify_wheel(wheel)  # only now, since it upgrades the dependencies
+        lacking = _install_remotely(wheel, [one for one in devices if not one.me])
+        if any(one.me for one in devices):
+            install_wheel(wheel.name, wheel.read_bytes())
+        replaced = [one for one in devices if one.name not in lacking]
+        lacking += find_unready_peers(client, replaced, controllers_in(wheel), new, wait=wait)
+    known = client.peers()
+    if away := [sanitize_name(one.name) for one in known if one.own and one.state != "alive"]:
+        console.say(f"offline: {', '.join(away)}; run this again when they are back")
+    if others := [sanitize_name(one.name) for one in known if one.state == "alive" and not (one.own or one.me)]:
+        console.say(f"skipped, since they are not yours: {', '.join(others)}")
+    if lacking:
+        raise CommandError(f"not ready on {', '.join(map(sanitize_name, lacking))}", code=ExitCode.FAILED)
 
 
 def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
@@ -117,35 +129,39 @@ def _dependencies(wheel: Path, there: Executor) -> dict[str, bytes]:
     return wheels
 
 
-def find_unready_peers(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bool) -> list[str]:
-    """Wait briefly for peers to load these controller versions, and report which have.
+def find_unready_peers(
+    client: ControlClient,
+    replaced: list[PeerView],
+    controllers: list[str],
+    new: Mapping[str, ControllerPackage],
+    *,
+    wait: bool = False,
+) -> list[str]:
+    """Wait briefly for peers to load what was installed on them, and report where each controller is ready.
 
-    Returns the names of those that need intervention, after reporting why.
+    With `wait`, also wait for those that are busy. Returns the names of those that need intervention, after reporting
+    why.
     """
     until = time.monotonic() + READY_WITHIN_S
-    same = {one.id for one in wanted if is_new and controllers.items() <= one.controllers.items()}
-    """Peers that had different code under the same version; ready once restarted."""
-    ready: set[str] = set()
-    present: dict[str, PeerView] = {}
-    while len(ready) < len(wanted) and time.monotonic() < until:
+    awaited: set[str] = set()
+    while True:
+        present = {one.id: one for one in _list_linked(client)}
+        late = [one for one in replaced if not _has_restarted(one, present.get(one.id, one))]
+        if wait and (busy := {one.name for one in late if _is_restart_deferred(present.get(one.id))}):
+            for name in sorted(busy - awaited):
+                console.say(f"waiting until {sanitize_name(name)} is idle")
+            awaited |= busy
+            until = time.monotonic() + READY_WITHIN_S
+        if not late or time.monotonic() >= until:
+            break
         time.sleep(0.2)
-        present = {one.id: one for one in _peers()}
-        for before in wanted:
-            now = present.get(before.id, before)
-            if controllers.items() <= now.controllers.items() and (
-                before.id not in same or _has_restarted(before, now)
-            ):
-                ready.add(before.id)
-    names = ", ".join(each.rpartition(":")[2] for each in controllers)
-    devices = ", ".join(sorted(sanitize_name(one.name) for one in wanted if one.id in ready))
-    console.show(f"{names} {next(iter(controllers.values()))} is ready on {devices or 'no device yet'}")
-    lacking = []
-    for one in (each for each in wanted if each.id not in ready):
-        after = present.get(one.id)
-        if after is None:
+    pending = {one.id for one in late if not (one.id in present and has_build(present[one.id], new))}
+    asked = {one.id for one in replaced}
+    loaded = [one for one in present.values() if one.id not in pending and (one.id in asked or _is_own_with(one, new))]
+    lacking = _report_loaded(loaded, controllers, new, survey(client, new))
+    for one in (each for each in replaced if each.id in pending):
+        if one.id not in present:
             why = "has not come back: look at its `meshwit up`"
-        elif _has_restarted(one, after):
-            why = f"cannot run it: it lacks a program or a module that {names} needs"
         elif one.capabilities.get("os") == "windows":
             why = "has a peer that does not use it yet: restart it"
         else:
@@ -156,15 +172,63 @@ def find_unready_peers(wanted: list[PeerView], controllers: dict[str, str], *, i
     return lacking
 
 
+def _report_loaded(
+    peers: list[PeerView],
+    controllers: list[str],
+    new: Mapping[str, ControllerPackage],
+    reports: Mapping[str, PackageReport],
+) -> list[str]:
+    """Say where each controller is ready, and why not elsewhere. Returns the names of peers that cannot load one."""
+    by_devices: dict[str, list[str]] = {}
+    broken: dict[str, None] = {}
+    notes = []
+    version = next(iter(new.values())).version
+    for reference in controllers:
+        name, ready = reference.rpartition(":")[2], []
+        for peer in peers:
+            device, report = sanitize_name(peer.name), reports.get(peer.id)
+            modules = _find_controller(report.missing_modules, reference) if report else None
+            if _find_controller(peer.controllers, reference) == version:
+                ready.append(device)
+            elif modules is None:
+                why = "see `meshwit activities` there" if report else "it lacks a program or a module"
+                notes.append(f"{device} cannot load {name}: {why}")
+                broken[peer.name] = None
+            else:
+                lacks = f"the module {' and '.join(map(sanitize, modules))}" if modules else "a program that it needs"
+                notes.append(f"{device} can submit jobs with {name}, but not run it: it lacks {lacks}")
+        by_devices.setdefault(", ".join(sorted(ready)), []).append(name)
+    for devices, names in by_devices.items():
+        console.show(f"{', '.join(names)} {version} is ready on {devices or 'no device yet'}")
+    for note in notes:
+        console.say(note)
+    return list(broken)
+
+
+def _find_controller(by_reference: Mapping[str, T], wanted: str) -> T | None:
+    """The value for a controller with the package and class name of an entry point, whose module may only import it."""
+    key = package_of(wanted), wanted.rpartition(":")[2]
+    return next(
+        (value for each, value in by_reference.items() if (package_of(each), each.rpartition(":")[2]) == key), None
+    )
+
+
+def _is_restart_deferred(peer: PeerView | None) -> bool:
+    return peer is not None and peer.jobs > 0 and peer.capabilities.get("os") != "windows"
+
+
+def _is_own_with(peer: PeerView, new: Mapping[str, ControllerPackage]) -> bool:
+    return (peer.own or peer.me) and has_build(peer, new)
+
+
 def _has_restarted(before: PeerView, now: PeerView) -> bool:
     """True if a peer has restarted."""
     return now.capabilities.get(STARTED) != before.capabilities.get(STARTED)
 
 
-def _peers() -> Iterator[PeerView]:
-    """The live peers; empty while the local peer restarts."""
+def _list_linked(client: ControlClient) -> list[PeerView]:
+    """The live peers that can get tasks from here; none while the local peer restarts."""
     try:
-        running = first_peer()
-        yield from () if running is None else (one for one in running.peers() if one.state == "alive")
+        return [one for one in client.peers() if one.state == "alive" and (one.me or one.route)]
     except PeerError:
-        return
+        return []

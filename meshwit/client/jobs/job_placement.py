@@ -27,7 +27,7 @@ from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import sanitize
 from meshwit.model.job_options import NO_OPTIONS, JobOptions
-from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.api import InstallingError, OutdatedPeerError, PeerError
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
@@ -67,7 +67,8 @@ IN_PROCESS_PEER_AFTER_S = 5.0
 """Seconds before this process becomes a peer itself: the system may restart a peer that is gone."""
 OTHERS = "the peer of this device has different controllers from those installed here: restart it, or run with --here"
 
-SINCE = "{} was installed since the peer of this device started: this process runs the job alone ({})"
+ALONE = "this process runs the job alone ({})"
+SINCE = "{} was installed since the peer of this device started: " + ALONE
 RESTART = (
     "to use the mesh, restart the peer: meshwit down, then meshwit up"
     if not SYSTEM.can_exec
@@ -75,6 +76,7 @@ RESTART = (
 )
 NOTICED_WITHIN_S = 4.0
 """Time for an idle peer to notice an installation and begin restarting."""
+_RETRY_S = 0.5
 
 
 class BlobFolderError(OSError):
@@ -151,7 +153,7 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
         ScriptError: the peer finds errors in the script, or no device has the modules of an activity.
         PeerError: the peer refuses the job, or is gone before it has answered.
     """
-    result = _send_to_peer(request, send)
+    result = _send_when_installed(request, send)
     if result is None:
         missing_modules.require_modules(request.script, (), request.job.name)
     if result is None and request.options.get("queue", NO_OPTIONS).is_scheduled:
@@ -159,6 +161,24 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
     if result is None and request.options.get("queue", NO_OPTIONS).borrow:
         raise PeerError(*NEEDS_PEER)
     return result
+
+
+def _send_when_installed(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
+    """Send a request, and repeat it while an installation is under way or the peer may still restart for one."""
+    is_explained, outdated_since = False, math.inf
+    while True:
+        try:
+            return _send_to_peer(request, send)
+        except InstallingError as error:
+            if not is_explained:
+                request.explain(f"waiting, since {error.message}")
+            is_explained = True
+        except OutdatedPeerError as error:  # the peer may only be closing the previous job
+            outdated_since = min(outdated_since, time.monotonic())
+            if not SYSTEM.can_exec or time.monotonic() > outdated_since + NOTICED_WITHIN_S:
+                request.explain(f"{error.message.rpartition(': ')[0] or error.message}: {ALONE.format(RESTART)}")
+                return None
+        time.sleep(_RETRY_S)
 
 
 def _send_to_peer(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:

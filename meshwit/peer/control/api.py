@@ -78,6 +78,14 @@ class PeerError(Exception):
         self.hint = hint
 
 
+class InstallingError(PeerError):
+    """`meshwit install` is replacing a package that the job uses, so the job must be submitted again afterwards."""
+
+
+class OutdatedPeerError(PeerError):
+    """A package that the job uses has changed since the peer started, and the peer cannot restart now."""
+
+
 class PeerApi(Protocol):
     """A running peer. All methods must be called in its event loop. A `name` is the name, id or short id of a peer.
 

@@ -206,6 +206,10 @@ class JobRefused(msgspec.Struct, frozen=True, tag="refused"):
     hint: str = ""
     diagnostics: list[Diagnostic] = []
     reason: Refusal = "peer"
+    is_installing: bool = False
+    """It stands for an `InstallingError`."""
+    is_outdated: bool = False
+    """It stands for an `OutdatedPeerError`."""
 
 
 class Planned(msgspec.Struct, frozen=True, tag="planned"):

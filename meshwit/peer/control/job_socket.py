@@ -23,7 +23,7 @@ from meshwit.lang.value_files import find_blobs
 from meshwit.lang.value_text import NESTING_MAX
 from meshwit.model.lazy_values import ITEMS_KEPT, LazyValue, abbreviate
 from meshwit.outcome import Outcome
-from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
+from meshwit.peer.control.api import InstallingError, JobRun, JobsApi, OutdatedPeerError, PeerError, Submission
 from meshwit.peer.control.job_messages import (
     Accepted,
     Asked,
@@ -342,7 +342,8 @@ def _refusal(reason: Exception) -> JobRefused:
         case ScriptError():
             return JobRefused(str(reason), diagnostics=reason.diagnostics, reason="script")
         case PeerError():
-            return JobRefused(reason.message, reason.hint)
+            is_installing, is_outdated = isinstance(reason, InstallingError), isinstance(reason, OutdatedPeerError)
+            return JobRefused(reason.message, reason.hint, is_installing=is_installing, is_outdated=is_outdated)
         case CodecError():
             hint = "the peer may have different controllers from those installed here: restart it"
             return JobRefused(f"the peer cannot read the parameters: {reason}", hint)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 import re
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -59,6 +60,8 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         resting: why it takes no work from other devices now; empty if it does.
         drained: it was taken out of service; `may_drain` if this device may change that.
         failures: recent items that failed there but succeeded elsewhere, if there are several; `note` has the error.
+        builds: a digest of the contents of each package with controllers; empty up to version 0.1.4.
+        other_builds: the packages of which it has another build than this device, or another version.
     """
 
     id: str = ""
@@ -98,6 +101,8 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     drained: bool = False
     may_drain: bool = False
     failures: int = 0
+    builds: dict[str, str] = {}
+    other_builds: list[str] = []
 
 
 class PersonDevice(msgspec.Struct, frozen=True):
@@ -499,6 +504,23 @@ class UsageRow(msgspec.Struct, frozen=True):
     title: str = ""
     day: str = ""
     device: str = ""
+
+
+def check_builds(peers: Iterable[PeerView]) -> list[Finding]:
+    """A warning for each package of which live peers have another build than this device."""
+    names: dict[str, list[str]] = {}
+    for peer in peers:
+        for package in peer.other_builds if peer.state == "alive" else ():
+            names.setdefault(package, []).append(peer.name)
+    return [
+        Finding(
+            state="warn",
+            what=f"controllers: another build of {package} is on {', '.join(devices)}",
+            why="a job that uses it leaves out the devices whose build differs from its own",
+            do="put one build on all devices: meshwit install PACKAGE",
+        )
+        for package, devices in sorted(names.items())
+    ]
 
 
 def begins_name(name: str, start: str) -> bool:

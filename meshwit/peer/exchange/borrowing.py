@@ -45,6 +45,7 @@ _FOR_LENDERS: Final = (
     "blobs",
     "shared",
     "software",
+    "builds",
     "cores",
     "memory_bytes",
     "resources",

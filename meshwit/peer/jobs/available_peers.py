@@ -109,6 +109,7 @@ class AvailablePeers:
                 ends_at=ends - time.time() + time.monotonic() if isinstance(ends, int) else None,
                 resting=resting,
                 has_survived=self._has_survived.get(peer, False),
+                builds=member.builds,
             )
         )
 

@@ -22,7 +22,7 @@ from meshwit.events import JobEvent, JobWaiting, Printed, StreamEvent
 from meshwit.files.atomic_write import write_cache
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.checker import compile_script
-from meshwit.lang.check.job_analysis import activities_used
+from meshwit.lang.check.job_analysis import activities_used, names_used
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.job_tasks import grid_tasks, list_fallbacks
 from meshwit.lang.runtime.missing_modules import require_modules
@@ -32,7 +32,7 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.outcome import JobState, Outcome
-from meshwit.peer.control.api import JobRun, JobView, PeerError, Submission
+from meshwit.peer.control.api import JobRun, JobView, OutdatedPeerError, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import JobOutline, outline_of
 from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
@@ -55,6 +55,7 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.peer_records import MEMBER
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.package_versions import required_software
 from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport, parse_needs, parse_timeout
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
@@ -94,6 +95,8 @@ class JobRequests:
         self.refuses = False
         self.check_borrowing: Callable[[str], None] = lambda _guest: None
         """Raises PeerError if a job cannot borrow."""
+        self.on_outdated: Callable[[str], object] = lambda _change: None
+        """Called with the change of a package that new work needs, so that an idle peer can restart at once."""
         self._compiling = 0
         self._roster = roster
         self.known_jobs = engine.services.known_jobs
@@ -178,6 +181,7 @@ class JobRequests:
             raise PeerError(f"`{name}` takes {len(parameters)} values, not {len(arguments)}")
         outline = await asyncio.to_thread(outline_of, script, name) if asked.unchecked else None
         self._check_takes_work()
+        self._check_packages(required_software(names_used(script, name), self.engine.device.owners))
         self.engine.mesh.need_rates(activities_used(script, name))
         bound = msgspec.structs.replace(asked, job=name, arguments=arguments)
         if asked.queue.is_scheduled:
@@ -221,6 +225,7 @@ class JobRequests:
             if asked.queue.borrow:
                 self.check_borrowing("")
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments, self.list_controllers())
+        self._check_packages(required_software([task.activity.name], self.engine.device.owners))
         self.engine.mesh.need_rates([task.activity.name])
         resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
         job = self.engine.open_stream(
@@ -266,6 +271,13 @@ class JobRequests:
         counts_unlinked = is_for_later or any(each.finds_workers for each in workers)
         unlinked = self._roster.list_controllers() if counts_unlinked else set()
         return sorted(list_controllers_elsewhere(workers) | unlinked)
+
+    def _check_packages(self, packages: Collection[str]) -> None:
+        """Refuse new work that would run outdated code, or lose its package while it runs."""
+        self.engine.install_holds.check(packages)
+        if change := self.engine.device.package_change(list(packages)):
+            self.on_outdated(change)
+            raise OutdatedPeerError(change)
 
     async def check(self, asked: TypedScript) -> CheckedScript:
         """A script's errors, jobs and parameters."""
@@ -384,7 +396,9 @@ class JobRequests:
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
+        spec = await replicated.find_spec(job)
         self._check_takes_work()
+        self._check_packages((spec and spec.software) or ())
         try:
             self.known_jobs.check_steering(self.known_jobs.ticket(job), "resume", self.engine.me, leads=True)
         except PeerError:  # any standby may continue a job that was only interrupted

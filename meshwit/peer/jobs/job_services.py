@@ -24,7 +24,7 @@ from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.messages import PeerMessage
-from meshwit.peer.protocol.package_versions import installed_software
+from meshwit.peer.protocol.package_versions import installed_builds, installed_software
 from meshwit.peer.protocol.replication import LeaderNotice, StandbyRequest, Term
 from meshwit.peer.worker.worker_service import WorkerService
 from meshwit.workspace.file_view.availability import FILE_VIEW, ViewAccess
@@ -89,6 +89,7 @@ class JobServices:
             functions=device.functions,
             pickles=device.allow_pickle,
             bytes_of=blobs.view,
+            builds=installed_builds(device.owners),
             package_change=device.package_change,
             is_own=mesh.is_own,
             policy=mesh.policy,

@@ -52,7 +52,9 @@ from meshwit.peer.protocol.package_versions import (
     PREPARED_WRITES,
     RECORDS_FORMAT_2,
     describe_mismatch,
+    installed_builds,
     installed_software,
+    required_builds,
     required_software,
 )
 from meshwit.peer.protocol.replication import Term
@@ -130,6 +132,8 @@ class ReplicatedJobs:
             | PREPARED_WRITES
             | CALL_LAYOUT
         )
+        self._builds = installed_builds(leader_service.owners)
+        self._package_change = device.package_change
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -144,7 +148,7 @@ class ReplicatedJobs:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._scripts = device.script_host()
         self._resumer = JobResumer(self.replication, self._scripts)
-        self._outcomes = StoredOutcomes(self.replication, self._scripts, self._software)
+        self._outcomes = StoredOutcomes(self.replication, self._scripts, self._software, self._builds)
 
     async def close(self) -> None:
         """Stop leading: standbys take over the jobs that run."""
@@ -253,6 +257,7 @@ class ReplicatedJobs:
             delivery=terms.without_inputs() if terms else None,
             needs=needs,
             after=queue.after,
+            builds=required_builds(names, self._leader_service.owners) or None,
         )
         return self.fit_to_workers(spec, script), buffers
 
@@ -264,6 +269,15 @@ class ReplicatedJobs:
         layout = choose_layout(script, spec.name, workers, leader_service.owners, self._settings_of(spec))
         software = (spec.software or {}) | ({} if layout == ir.USUAL_LAYOUT else CALL_LAYOUT)
         return msgspec.structs.replace(spec, layout=layout, software=software)
+
+    def adapt_to_installed(self, spec: JobSpec) -> JobSpec:
+        """The specification of a job that has not begun, with this device's builds if their versions can run it."""
+        wanted = spec.software or {}
+        if describe_mismatch(self._software, wanted, or_newer=True):
+            return spec
+        builds = {package: build for package, build in self._builds.items() if package in wanted}
+        software = wanted | {package: self._software[package] for package in builds}
+        return msgspec.structs.replace(spec, software=software, builds=builds or None)
 
     def begin(
         self,
@@ -355,6 +369,16 @@ class ReplicatedJobs:
         """See `JobResumer.resume`. Raises PeerError."""
         await self._resumer.resume(job, again, items)
 
+    async def find_spec(self, job: str) -> JobSpec | None:
+        """The whole specification of a job; None if it cannot be read here."""
+        stored = self.replication.stored_jobs
+        if (spec := stored.specs.get(job)) is None or spec.text:
+            return spec
+        try:
+            return (await stored.specification(job))[0]
+        except (StoreError, LookupError):
+            return None
+
     async def abandon(self, job: str) -> bool:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
         try:
@@ -387,8 +411,12 @@ class ReplicatedJobs:
 
     def check_leadable(self, spec: JobSpec) -> ir.CompiledScript:
         """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""
-        if why := describe_mismatch(self._software, spec.software or {}, or_newer=True):
+        if why := describe_mismatch(
+            self._software, spec.software or {}, (self._builds, spec.builds or {}), or_newer=True
+        ):
             raise CannotLeadError(why)
+        if change := self._package_change(list(spec.software or ())):
+            raise CannotLeadError(f"has changed its software: {change}")
         try:
             script = self._compile(spec)
         except ScriptError as reason:
@@ -464,6 +492,9 @@ class ReplicatedJobs:
             self._leader_service.pause(running)
         at = running.leader.elapsed(self._loop.time())
         running.publish(events.LeaderChanged(at=at, leader=self._name, clock=time.time()))
+        if why := describe_mismatch(self._software, taken.spec.software or {}):
+            text = f"continues the job with a newer, compatible version: it {why}\n"
+            running.publish(events.Printed(self._name, None, -1, text, stderr=True, at=at))
         if taken.replay.cancelled:
             self._leader_service.cancel(running)
 

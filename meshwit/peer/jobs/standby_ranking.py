@@ -8,6 +8,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import peer_records
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.transport.nat.relay_choice import spread_over_sites
+from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.registry import OWN
 
 
@@ -24,10 +25,9 @@ def rank_standbys(roster: Roster, leader: PeerId, candidates: Iterable[PeerId]) 
         if member is not None and member.meshwit and roster.stores_jobs(peer):
             known = roster.known_peer(peer)
             shares_device = local is not None and member.device == local.device
-            is_alike = (
-                local is None
-                or member.controllers == local.controllers
-                or _list_plugins(member) == _list_plugins(local)
+            is_alike = local is None or (
+                (member.controllers == local.controllers or _list_plugins(member) == _list_plugins(local))
+                and not any(builds_differ(build, local.builds.get(name, "")) for name, build in member.builds.items())
             )
             ranked.append((shares_device, not is_alike, not is_steady(known.load), -known.scores.get("score", 0), peer))
     return spread_over_sites([peer for *_, peer in sorted(ranked)], roster.paths)

@@ -11,9 +11,12 @@ import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
+import msgspec
+
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, CodecError
 from meshwit.lang.argument_formatting import format_arguments
+from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.limits import JobLimits
 from meshwit.outcome import JobState, Outcome
@@ -30,6 +33,7 @@ from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.replay import RecordsTooLargeError, Replay
+from meshwit.plugins.registry import OWN
 
 SLOW_S: Final = 1.0
 KEPT_S: Final = 60.0
@@ -41,7 +45,7 @@ class StoredOutcomes:
     """Replays finished jobs. Create it on the running loop.
 
     Args:
-        software: versions of the packages here.
+        software, builds: versions and builds of the packages here.
     """
 
     def __init__(
@@ -49,10 +53,12 @@ class StoredOutcomes:
         replication: ReplicationService,
         scripts: ScriptHost,
         software: Mapping[str, str],
+        builds: Mapping[str, str],
     ) -> None:
         self._replication = replication
         self._scripts = scripts
         self._software = software
+        self._builds = builds
         self._loop = asyncio.get_running_loop()
         self._reading: dict[tuple[str, Term | None], asyncio.Task[_Read]] = {}
 
@@ -88,7 +94,9 @@ class StoredOutcomes:
             if not replay.whole:
                 raise LookupError("some of its records are missing here")
             folder = roots[0] if roots else ""
-            return await self._scripts.outcome(_replay_outcome, spec, buffers, replay, folder, self._software)
+            builds = self._builds, spec.builds or {}
+            mismatch = describe_mismatch(self._software, spec.software or {}, builds, or_newer=True)
+            return await self._scripts.outcome(_replay_outcome, spec, buffers, replay, folder, mismatch)
         except RecordsTooLargeError as reason:
             raise OutcomeTooLargeError(str(reason)) from None
         except (StoreError, LookupError, CodecError, ScriptProcessError) as reason:
@@ -101,7 +109,7 @@ def _replay_outcome(
     buffers: Sequence[Buffer],
     replay: Replay,
     folder: str,
-    software: Mapping[str, str],
+    mismatch: str,
 ) -> _Read:
     assert replay.end is not None
     try:
@@ -129,8 +137,20 @@ def _replay_outcome(
     if end.state is JobState.COMPLETED and leader.state is not JobState.COMPLETED:
         raise PeerError(
             f"the outcome of the job {job} is not available on this device: its script ends differently with the "
-            f"software here; this device {describe_mismatch(software, spec.software or {}, or_newer=True) or 'differs'}"
+            f"software here; this device {mismatch or 'differs'}"
         )
     if end.state is not leader.state:  # cancelled, or failed for a reason that a replay does not repeat
         outcome = outcome_of(leader, end.state, end.failure)
+    if mismatch and (repeated := _list_replayed(runtime, names_used(compiled, spec.name))):
+        note = (
+            f"This device {mismatch}. The results of {', '.join(repeated)} were computed again with it, and may differ."
+        )
+        outcome = msgspec.structs.replace(outcome, trace=[*outcome.trace, note])
     return script, outcome
+
+
+def _list_replayed(runtime: ScriptRuntime, names: set[str]) -> list[str]:
+    """The activities of other packages among these names that a replay calls, since their results are not recorded."""
+    offer = runtime.registry.offer
+    used = (offer.activities.get(name) for name in sorted(names - offer.types.keys()))
+    return [each.name for each in used if each and each.inline and not each.controller.startswith(OWN)]

@@ -101,7 +101,8 @@ class Leader(abc.ABC):
 
     def worker_joined(self, worker: WorkerPeer, now: float) -> list[Effect]:
         """Add a worker, or update what it can do."""
-        steps = [step for step in self._dispatcher.steps.values() if not step.single] if worker.lender else []
+        is_reported = bool(worker.lender or worker.builds)  # their owners can act on the reason
+        steps = [step for step in self._dispatcher.steps.values() if not step.single] if is_reported else []
         before = [step.left_out.get(worker.name) for step in steps]
         self._dispatcher.joined(worker, now)
         for step, known in zip(steps, before, strict=True):

@@ -20,7 +20,13 @@ from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.value_effects import encode_batch, encode_task
 from meshwit.peer.policy.permissions import Permission, permissions_of
-from meshwit.peer.protocol.package_versions import ControllerVersion, Software, required_software
+from meshwit.peer.protocol.package_versions import (
+    Builds,
+    ControllerVersion,
+    Software,
+    required_builds,
+    required_software,
+)
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import (
     AssignBatch,
@@ -68,14 +74,17 @@ class EncodedStep:
     Attributes:
         shared: buffers in the blob store, by their place among all.
         rest: the other buffers, in their order.
-        software: that its task needs.
+        software, builds: that its task needs.
         peers: those that got `OpenStep`, in their order.
         waiting: messages to send once the shared buffers are written; None while none are being written.
     """
 
-    def __init__(self, header: bytes, buffers: Sequence[Buffer], blobs: list[BlobRef], software: Software) -> None:
+    def __init__(
+        self, header: bytes, buffers: Sequence[Buffer], blobs: list[BlobRef], software: Software, builds: Builds
+    ) -> None:
         self.header = header
         self.software = software
+        self.builds = builds
         self.buffers = buffers
         self.blobs = blobs
         self.shared: dict[int, BlobRef] = {}
@@ -165,6 +174,7 @@ class WorkerMessenger:
             since=effect.since,
             adopted=effect.adopted,
             software=encoded.software,
+            builds=encoded.builds,
             calling=calling,
             cores=settings.resources.cores,
             memory_bytes=settings.resources.memory_bytes,
@@ -232,7 +242,9 @@ class WorkerMessenger:
             if isinstance(task, str):
                 self._unsendable[effect.step] = task
             else:
-                self._steps[effect.step] = EncodedStep(*task.value, required_software(task.activities, self._owners))
+                names, owners = task.activities, self._owners
+                needed = required_software(names, owners), required_builds(names, owners)
+                self._steps[effect.step] = EncodedStep(*task.value, *needed)
         return self._steps.get(effect.step)
 
     def _with_holders(self, opened: OpenStep, encoded: EncodedStep) -> OpenStep:

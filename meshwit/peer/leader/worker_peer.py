@@ -76,6 +76,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     """The leader's device lists an example peer for each of its clusters here, under the cluster's name."""
     has_survived: bool = False
     """The same process was at the other end of its previous link."""
+    builds: Mapping[str, str] = {}
+    """See `MemberProfile.builds`."""
 
     def has_controller(self, reference: str) -> bool:
         """Whether it has some version of a controller, and that controller's modules."""

@@ -47,6 +47,7 @@ class MemberProfile(msgspec.Struct, frozen=True):
         system: human-readable, e.g. `Linux 6.1, x86_64`.
         slots: number of concurrent tasks.
         when: when the device may work for others: `always`, `idle`, `plugged-in` or `never`.
+        builds: of the packages that its controllers come from, also if it cannot run them; see `plugins.builds`.
     """
 
     name: str
@@ -62,6 +63,7 @@ class MemberProfile(msgspec.Struct, frozen=True):
     slots: int = 0
     when: str = "always"
     open: bool = False
+    builds: dict[str, str] = {}
 
 
 class LoadProfile(msgspec.Struct, frozen=True):
@@ -149,9 +151,10 @@ def _validate_member(profile: MemberProfile) -> MemberProfile | None:
         for name, value in list(profile.capabilities.items())[:CAPABILITIES_MAX]
         if len(name) <= TEXT_LENGTH_MAX and is_name(name) and not (isinstance(value, float) and not isfinite(value))
     }
-    controllers = {
-        sanitize(name): sanitize(version, 50) for name, version in list(profile.controllers.items())[:CONTROLLERS_MAX]
-    }
+    controllers, builds = (
+        {sanitize(name): sanitize(value, 50) for name, value in list(each.items())[:CONTROLLERS_MAX]}
+        for each in (profile.controllers, profile.builds)
+    )
     return msgspec.structs.replace(
         profile,
         name=clean_name(profile.name),
@@ -161,5 +164,6 @@ def _validate_member(profile: MemberProfile) -> MemberProfile | None:
         system=sanitize(profile.system),
         capabilities=capabilities,
         controllers=controllers,
+        builds=builds,
         when=sanitize(profile.when, 20),
     )

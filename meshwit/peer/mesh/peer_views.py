@@ -7,11 +7,14 @@ from typing import Final
 
 import msgspec
 
+from meshwit.events import OTHER_BUILD
 from meshwit.model.ids import PeerId, short_id
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.views import begins_name
 from meshwit.peer.mesh.peer_records import LoadProfile, MemberProfile
 from meshwit.peer.rates.activity_rates import Unit, format_rate
+from meshwit.plugins.builds import builds_differ
+from meshwit.plugins.packages import package_of
 
 UNLINKED: Final = "no connection: it gets no work from here"
 UNLINKED_AFTER_S: Final = 10.0
@@ -48,7 +51,7 @@ def peer_views(known_peers: Iterable[KnownPeer], own_version: str) -> list[PeerV
     peers = list(known_peers)
     working = {one.id: _throughput(one) for one in peers if one.state in ("alive", "suspect")}
     total = sum(working.values())
-    own = next((one.member.controllers for one in peers if one.me and one.member), {})
+    own = next((one.member for one in peers if one.me and one.member), MemberProfile("", b""))
     views = [_view(one, working.get(one.id, 0.0) / total if total else 0.0, own_version, own) for one in peers]
     return sorted(views, key=lambda view: (not view.me, STATE_ORDER.index(view.state), -view.score, view.name, view.id))
 
@@ -89,7 +92,7 @@ def _throughput(one: KnownPeer) -> float:
     return one.scores.get("score", 0.0) * given
 
 
-def _view(one: KnownPeer, share: float, own_version: str, own_controllers: Mapping[str, str]) -> PeerView:
+def _view(one: KnownPeer, share: float, own_version: str, own: MemberProfile) -> PeerView:
     view = PeerView(
         id=one.id,
         name=one.remembered_name or short_id(one.id),
@@ -102,7 +105,8 @@ def _view(one: KnownPeer, share: float, own_version: str, own_controllers: Mappi
         rates={activity: format_rate(*rate) for activity, rate in sorted(one.rates.items())},
     )
     if one.member is not None:
-        view = _with_member(view, one.member)
+        others = [name for name, build in one.member.builds.items() if builds_differ(build, own.builds.get(name, ""))]
+        view = msgspec.structs.replace(_with_member(view, one.member), other_builds=sorted(others))
     if one.scores:
         classes = {name: value for name, value in one.scores.items() if name != "score"}
         view = msgspec.structs.replace(view, score=one.scores.get("score", 0.0), scores=classes)
@@ -119,7 +123,7 @@ def _view(one: KnownPeer, share: float, own_version: str, own_controllers: Mappi
             load_known=load.load_known,
             resting=load.resting,
         )
-    return msgspec.structs.replace(view, note=_note(one, view, own_version, own_controllers))
+    return msgspec.structs.replace(view, note=_note(one, view, own_version, own.controllers))
 
 
 def _with_member(view: PeerView, member: MemberProfile) -> PeerView:
@@ -138,6 +142,7 @@ def _with_member(view: PeerView, member: MemberProfile) -> PeerView:
         system=member.system,
         capabilities=dict(capabilities),
         controllers=dict(member.controllers),
+        builds=dict(member.builds),
     )
 
 
@@ -152,13 +157,15 @@ def _note(one: KnownPeer, view: PeerView, own_version: str, own_controllers: Map
         notes.append(UNLINKED)
     if one.load is not None and one.load.resting and one.state in ("alive", "suspect"):
         notes.append(one.load.resting)
+    if view.other_builds:
+        notes.append(f"{OTHER_BUILD} {', '.join(view.other_builds[:3])}")
     if view.version and own_version and view.version != own_version:
         notes.append(f"runs meshwit {view.version}")
     else:
         others = [
             f"{name} {version}"
             for name, version in view.controllers.items()
-            if version != own_controllers.get(name, version)
+            if version != own_controllers.get(name, version) and package_of(name) not in view.other_builds
         ]
         if others:
             notes.append(f"has {', '.join(others[:3])}, in different versions from this device")

@@ -1,6 +1,6 @@
-"""Detect controllers installed, replaced or removed since this process loaded its own. Adapter.
+"""Detect controllers installed, replaced, edited or removed since this process loaded its own. Adapter.
 
-Installers add and remove folders, so package folder timestamps reveal their work cheaply.
+Installers add and remove folders, and editors write files, so timestamps reveal their work cheaply.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import sys
 from collections.abc import Mapping
 
 import meshwit
-from meshwit.plugins.packages import ControllerPackage, installed_packages
+from meshwit.plugins.packages import ControllerPackage, describe_change, installed_packages
 
 
 class InstallWatch:
@@ -22,26 +22,35 @@ class InstallWatch:
 
     def __init__(self, loaded: Mapping[str, ControllerPackage]) -> None:
         self._loaded = _third_party_packages(loaded)
+        files = {each.path for package in self._loaded.values() for each in package.contents}
+        self._paths = sorted(files | set(map(os.path.dirname, files)))
         self._seen: list[int] = []
         self._compared: list[int] = []
         self._changes = ""
 
     def is_unchanged(self) -> bool:
         """True if `look` would find nothing. It reads no file."""
-        return not self._changes and self._compared == [_changed_ns(folder) for folder in sys.path]
+        return not self._changes and self._compared == self._read_times()
 
     def look(self) -> str:
         """Describe what changed: `lottery 0.2.0`; empty if nothing did, or an installer may still be running."""
-        now = [_changed_ns(folder) for folder in sys.path]
+        now = self._read_times()
         settled, self._seen = now == self._seen, now
         if settled and now != self._compared:
             self._compared = now
             self._changes = self._compare()
         return self._changes if settled else ""
 
+    def _read_times(self) -> list[int]:
+        return [_changed_ns(path) for path in (*sys.path, *self._paths)]
+
+    def _is_loaded(self, name: str, installed: ControllerPackage) -> bool:
+        loaded = self._loaded.get(name)
+        return loaded is not None and loaded.build == installed.build and not describe_change(loaded)
+
     def _compare(self) -> str:
         installed = _third_party_packages(installed_packages())
-        new = [f"{one.distribution} {one.version}" for name, one in installed.items() if self._loaded.get(name) != one]
+        new = [f"{one.distribution} {one.version}" for name, one in installed.items() if not self._is_loaded(name, one)]
         gone = [f"{one.distribution} was removed" for name, one in self._loaded.items() if name not in installed]
         return ", ".join(sorted({*new, *gone}))
 
@@ -51,8 +60,8 @@ def _third_party_packages(packages: Mapping[str, ControllerPackage]) -> dict[str
     return {name: package for name, package in packages.items() if name != meshwit.__name__}
 
 
-def _changed_ns(folder: str) -> int:
+def _changed_ns(path: str) -> int:
     try:
-        return os.stat(folder or ".").st_mtime_ns
+        return os.stat(path or ".").st_mtime_ns
     except OSError:
         return 0

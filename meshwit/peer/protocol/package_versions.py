@@ -1,8 +1,9 @@
-"""Versions of the packages that provide a job's types and activities. Core.
+"""Versions and builds of the packages that provide a job's types and activities. Core.
 
 Other versions may produce different results or unreadable values. A leader therefore assigns tasks only to peers
-with matching versions, and a worker refuses steps that need others (the leader's information may be stale). If the
-leader is lost, finishing matters more: a peer with compatible newer versions resumes the job.
+with matching versions and builds, and a worker refuses steps that need others (the leader's information may be stale).
+If the leader is lost, finishing matters more: a peer with compatible newer versions resumes the job. Their numbers
+promise the same results, which another build of the same version does not.
 """
 
 from __future__ import annotations
@@ -13,10 +14,14 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from meshwit.events import OTHER_BUILD
+from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.packages import are_compatible, can_run, package_of
 
 Software: TypeAlias = dict[str, str]
 """Versions by package."""
+Builds: TypeAlias = dict[str, str]
+"""Builds by package, as far as they are known."""
 RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
 """Required by a job whose records may hold a `codec.ColumnTable`, or a step whose tasks use files. A peer of version
 0.1.0 that joins during the job lacks it, so it declines to be a standby."""
@@ -33,10 +38,11 @@ _OWN: Final = package_of(__name__)
 
 
 class ControllerVersion(msgspec.Struct, frozen=True):
-    """Controller of an activity or type: its name between peers (`module:class`), and its version."""
+    """Controller of an activity or type: its name between peers (`module:class`), and its version and build."""
 
     reference: str
     version: str
+    build: str = ""
 
     @property
     def package(self) -> str:
@@ -51,13 +57,37 @@ def installed_software(owners: Mapping[str, ControllerVersion]) -> Software:
 
 def required_software(names: Iterable[str], owners: Mapping[str, ControllerVersion]) -> Software:
     """Software that these activities and types come from."""
+    return installed_software(_select(names, owners))
+
+
+def installed_builds(owners: Mapping[str, ControllerVersion]) -> Builds:
+    """The builds of this device's `installed_software`."""
+    return {owner.package: owner.build for owner in owners.values() if owner.build}
+
+
+def required_builds(names: Iterable[str], owners: Mapping[str, ControllerVersion]) -> Builds:
+    """The builds of the `required_software`."""
+    return installed_builds(_select(names, owners))
+
+
+def _select(names: Iterable[str], owners: Mapping[str, ControllerVersion]) -> dict[str, ControllerVersion]:
     found = (owners.get(name) or owners.get(f"type {name}") for name in names)
-    return installed_software({owner.reference: owner for owner in found if owner is not None})
+    return {owner.reference: owner for owner in found if owner is not None}
 
 
-def describe_mismatch(here: Mapping[str, str], wanted: Mapping[str, str], *, or_newer: bool = False) -> str:
-    """Describe how the software differs from what is wanted; empty if it matches. `or_newer` accepts compatible
-    newer versions."""
+def describe_mismatch(
+    here: Mapping[str, str],
+    wanted: Mapping[str, str],
+    builds: tuple[Mapping[str, str], Mapping[str, str]] = ({}, {}),
+    *,
+    or_newer: bool = False,
+) -> str:
+    """Describe how the software differs from what is wanted; empty if it matches.
+
+    Args:
+        builds: those of `here`, and those of `wanted`.
+        or_newer: accept compatible newer versions.
+    """
     reasons = []
     for package, version in sorted(wanted.items()):
         there = here.get(package)
@@ -65,4 +95,6 @@ def describe_mismatch(here: Mapping[str, str], wanted: Mapping[str, str], *, or_
             reasons.append(f"has no {package}")
         elif not (are_compatible if package == _OWN else can_run if or_newer else eq)(there, version):
             reasons.append(f"has {package} {there}, the job wants {version}")
+        elif there == version and builds_differ(*(each.get(package, "") for each in builds)):
+            reasons.append(f"{OTHER_BUILD} {package} {version}")
     return " and ".join(reasons)

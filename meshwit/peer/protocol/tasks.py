@@ -121,6 +121,8 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """The leader needs no more frequent heartbeats than this; 0 for the default."""
     title: str = ""
     """The title or name under which `meshwit undo` lists the job; only for a peer's own jobs."""
+    builds: dict[str, str] = {}
+    """The builds of the `software`."""
 
     @property
     def needed(self) -> list[BlobRef]:

@@ -240,6 +240,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     prepared_writes: bool = False
     """See `Program.prepared_writes`."""
     layout: CallLayout = USUAL_LAYOUT
+    builds: dict[str, str] | None = None
+    """The builds of its `software`."""
 
     def configure(self, script: CompiledScript) -> CompiledScript:
         """The job's compiled script, set up to issue the same commands under every leader."""
@@ -287,6 +289,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
             self,
             text="",
             software=None,
+            builds=None,
             arguments=Content(b"", [], blobs) if blobs else _NOTHING,
             filename=sys.intern(self.filename),
             name=sys.intern(self.name),

@@ -64,7 +64,7 @@ class StepAdmission:
 
     Args:
         codec: knows all types of the registry.
-        software: versions of the packages that the registry's controllers come from.
+        software, builds: versions and builds of the packages that the registry's controllers come from.
         functions: packages whose functions tasks may call by name.
         pickles: tasks may bring pickles, which can run any code.
         bytes_of: bytes of a blob that is here. Raises OSError.
@@ -82,6 +82,7 @@ class StepAdmission:
         bytes_of: Callable[[str], Buffer],
         package_change: Callable[[Sequence[str]], str] = lambda _: "",
         *,
+        builds: Mapping[str, str] | None = None,
         has_sandbox: bool = False,
     ) -> None:
         self.device = ""
@@ -89,6 +90,7 @@ class StepAdmission:
         self._codec = codec
         self._registry = registry
         self._software = software
+        self._builds = builds or {}
         self._functions = list(functions)
         self._pickles = pickles and not has_sandbox
         self._has_sandbox = has_sandbox
@@ -131,7 +133,7 @@ class StepAdmission:
         Raises:
             StepRefusedError, CodecError, OSError: the step cannot run here.
         """
-        if reason := describe_mismatch(self._software, opened.software):
+        if reason := describe_mismatch(self._software, opened.software, (self._builds, opened.builds)):
             raise StepRefusedError(reason)
         sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers, self._bytes_of), "captured")
         if "captured" not in sent:
@@ -195,7 +197,7 @@ class StepAdmission:
         self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]
     ) -> TaskSetup:
         """Build the setup of a borrower's step, whose values only the sandbox decodes. Raises as `make`."""
-        if reason := describe_mismatch(self._software, opened.software):
+        if reason := describe_mismatch(self._software, opened.software, (self._builds, opened.builds)):
             raise StepRefusedError(reason)
         controllers, activity, called = self._controllers(_outline(opened.header), frozenset())
         if lacking := task_kinds(called).difference(kinds):

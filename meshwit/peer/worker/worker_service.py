@@ -86,7 +86,7 @@ class WorkerService:
         me: this peer.
         pool: runs the tasks; its owner enters and exits it.
         codec: knows all types of the registry.
-        software: package versions of the registry's controllers.
+        software, builds: package versions and builds of the registry's controllers.
         fetch: fetches blobs.
         send: sends a message to a leader.
         functions: packages whose functions tasks may call by name.
@@ -112,6 +112,7 @@ class WorkerService:
         functions: Sequence[str] = (),
         pickles: bool = False,
         bytes_of: Callable[[str], Buffer],
+        builds: Mapping[str, str] | None = None,
         package_change: Callable[[Sequence[str]], str] = lambda _: "",
         is_own: Callable[[PeerId], bool] = lambda _: False,
         policy: JobPolicy | None = None,
@@ -137,7 +138,15 @@ class WorkerService:
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()
         self.admission = StepAdmission(
-            codec, registry, software, functions, pickles, bytes_of, package_change, has_sandbox=sandbox is not None
+            codec,
+            registry,
+            software,
+            functions,
+            pickles,
+            bytes_of,
+            package_change,
+            builds=builds,
+            has_sandbox=sandbox is not None,
         )
         self._early = EarlyOutputs(partial(self.pools.lanes, str), self.pools.printed_by)
         self._fetch = fetch

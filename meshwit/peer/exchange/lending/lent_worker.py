@@ -30,7 +30,7 @@ from meshwit.peer.exec.dedicated.sandbox_pool import SandboxPool
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.policy.job_policy import JobPolicy, Person
-from meshwit.peer.protocol.package_versions import installed_software
+from meshwit.peer.protocol.package_versions import installed_builds, installed_software
 from meshwit.peer.protocol.tasks import (
     AssignBatch,
     BlobRef,
@@ -108,6 +108,7 @@ class LentWorker(WorkerService):
             self._fetch_inputs,
             self._report,
             bytes_of=device.blobs.view,
+            builds=installed_builds(device.owners),
             package_change=device.package_change,
             policy=_BorrowerPolicy(self._ticket_of),
             pool_options=device.pool_options,
@@ -232,6 +233,7 @@ class LentWorker(WorkerService):
             blobs=sent.blobs,
             shared=sent.shared,
             software=sent.software,
+            builds=sent.builds,
             cores=cores,
             resources=sent.resources,
             programs=sent.programs,

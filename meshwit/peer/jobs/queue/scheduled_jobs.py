@@ -116,6 +116,7 @@ class ScheduledJobs:
                 payload=(posted.hash, posted.size),
                 keepers=1 if stays_here else 1 + spec.standbys,
                 is_private=spec.is_private,
+                software={package: (spec.software or {})[package] for package in spec.builds or ()},
             )
             name = self.timetable.add(plan, nonce, time.time())
         except (ValueError, OSError) as error:
@@ -298,6 +299,7 @@ class ScheduledJobs:
             guest=ticket.guest,
             plan=name,
         )
+        spec = self._replicated.adapt_to_installed(spec)
         await self._replicated.prepare(spec)
         script = self._replicated.check_leadable(spec)
         await self.deliveries.sending.admit(spec, self._list_holders(name))
@@ -317,6 +319,7 @@ class ScheduledJobs:
             self.deliveries.register(job, renewed.terms, JobOptions(detach=True), private)
             spec, payload = renewed.apply_to(spec), msgspec.structs.replace(payload, buffers=renewed.buffers)
             script = self._replicated.check_leadable(spec)
+        engine.install_holds.check(spec.software or ())
         roots = tuple(map(Path, payload.roots)) if spec.submitter == engine.me else ()
         if name in self._environments:
             engine.services.worker_service.admission.set_environment(job, self._environments[name])

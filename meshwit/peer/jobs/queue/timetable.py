@@ -44,6 +44,7 @@ class JobPlan(msgspec.Struct, frozen=True):
         payload: hash and size of the blob with the job.
         keepers: how many devices should hold it; 1 for the submitter alone.
         is_private: see `DeliveryTerms`. Its `PrivateJobParts` then name the blob, and `payload` is empty.
+        software: the versions of the controller packages that it was checked with.
     """
 
     ticket: JobTicket
@@ -53,6 +54,7 @@ class JobPlan(msgspec.Struct, frozen=True):
     payload: tuple[Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")], Annotated[int, msgspec.Meta(ge=0)]]
     keepers: Annotated[int, msgspec.Meta(ge=1, le=17)]
     is_private: bool = False
+    software: dict[str, str] = {}
 
     @property
     def expires_at(self) -> float:

@@ -243,7 +243,8 @@ class Dispatcher:
             for number, step in self.steps.items():
                 self.demand.watch(step, self._activities[number], now)
         changed = before is not None and (
-            (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
+            (before.capabilities, before.controllers, before.builds)
+            != (worker.capabilities, worker.controllers, worker.builds)
         )
         for step in list(self.steps.values()):
             if before is None and worker.has_survived:

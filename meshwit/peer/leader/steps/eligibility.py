@@ -1,6 +1,6 @@
 """Decide which peers can run a step. Core.
 
-A peer must meet the requirements of the activities and the script, and have matching controller versions; `local`
+A peer must meet the requirements of the activities and the script, and have matching controller builds; `local`
 activities run only on the leader's device. `steps.ineligibility_messages` explains why no peer qualifies.
 """
 
@@ -46,7 +46,7 @@ def eligible_workers(
 
     Args:
         activities: those that the task calls.
-        owners: the controller of each activity here; peers need the same version of it.
+        owners: the controller of each activity here; peers need the same version and build of it.
     """
     eligible: list[WorkerPeer] = []
     left_out: dict[str, str] = {}
@@ -86,7 +86,8 @@ def _ineligibility_reason(
             there = worker.controllers.get(owner.reference)
             if there is None:
                 return f"has no controller {activity.controller}, or lacks its dependencies"
-            if reason := describe_mismatch({owner.package: there}, {owner.package: owner.version}):
+            builds = worker.builds, {owner.package: owner.build}
+            if reason := describe_mismatch({owner.package: there}, {owner.package: owner.version}, builds):
                 return reason
     if (offered := worker.offered) is not None and left_to_worker(worker, activities, settings) is None:
         unmet = unmet_conditions(settings.requires, offered)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from meshwit.peer.control.api import Finding
-from meshwit.peer.control.views import NetworkView, PeerView
+from meshwit.peer.control.views import NetworkView, PeerView, check_builds
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.lan.sightings import Sighting
@@ -131,6 +131,7 @@ def diagnose_network(observed: Observations) -> list[Finding]:
         *_check_local_network(observed),
         *_check_clock(observed),
         *_check_versions(observed),
+        *check_builds(observed.peers),
         *_check_ipv6(observed),
     ]
     order = ("fail", "warn", "ok")
