@@ -13,6 +13,7 @@ import hashlib
 import os
 import platform
 import re
+import stat
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from importlib import metadata, util
 from pathlib import Path
@@ -63,23 +64,29 @@ def read_contents(
 ) -> tuple[PackageFile, ...]:
     """The readable files of a distribution whose controllers are in these import packages, in the order of names."""
     paths = dict(_list_recorded(distribution))
-    tops = {name.partition("/")[0].partition(".")[0] for name in paths}
+    tops = {name.partition("/")[0].partition(".")[0] for name in paths if not _IGNORED.search(name)}
     if not tops.issuperset(packages) or re.search(
         r'"editable":\s*true', distribution.read_text("direct_url.json") or ""
     ):
         declared = (distribution.read_text("top_level.txt") or "").split()
         paths = {name: path for package in {*packages, *declared} for name, path in _list_importable(package)}
-    key = _digest([distribution.name, str(distribution.locate_file(""))], 32)
-    cache = SYSTEM.cache_folder() / "controllers" / key
-    stored = {(each.name, each.path, each.size, each.modified_ns): each for each in _load_digests(cache)}
-    contents = []
+    found = []
     for name, path in sorted(paths.items()):
         with contextlib.suppress(OSError):
-            if not _IGNORED.search(name) and os.path.isfile(path):
-                status = os.stat(path)
-                known = stored.get((name, path, status.st_size, status.st_mtime_ns))
-                contents.append(known or _read_file(name, path, status))
-    if not is_temporary and sum(each.size for each in contents) > LARGE_BYTES and contents != list(stored.values()):
+            if not _IGNORED.search(name) and stat.S_ISREG((status := os.stat(path)).st_mode):
+                found.append((name, path, status))
+    cache = None
+    if not is_temporary and sum(status.st_size for *_, status in found) > LARGE_BYTES:
+        cache = SYSTEM.cache_folder() / "controllers" / _digest([distribution.name, str(distribution.locate_file(""))])
+    stored = _load_digests(cache) if cache else []
+    known = {(each.name, each.path, each.size, each.modified_ns): each for each in stored}
+    contents = []
+    for name, path, status in found:
+        with contextlib.suppress(OSError):
+            contents.append(
+                known.get((name, path, status.st_size, status.st_mtime_ns)) or _read_file(name, path, status)
+            )
+    if cache and contents != stored:
         write_cache(cache, msgspec.msgpack.encode(contents))
     return tuple(contents)
 
@@ -148,5 +155,5 @@ def _load_digests(cache: Path) -> list[PackageFile]:
         return []
 
 
-def _digest(parts: Iterable[str], length: int = 12) -> str:
-    return hashlib.sha256("\0".join(parts).encode(errors="surrogatepass")).hexdigest()[:length]
+def _digest(parts: Iterable[str]) -> str:
+    return hashlib.sha256("\0".join(parts).encode(errors="surrogatepass")).hexdigest()[:12]

@@ -98,7 +98,6 @@ def install_wheel(name: str, data: bytes, offered: Mapping[str, bytes] | None = 
                 _install_dependencies(requirements_of(wheel), links)
         verify_wheel(wheel)
         install_packages("--no-deps", "--force-reinstall", str(wheel))
-    installed_packages()  # large files are read now, so that the peer restarts quickly
 
 
 def verify_wheel(wheel: Path) -> None:

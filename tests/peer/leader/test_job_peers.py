@@ -276,6 +276,15 @@ def test_job_fails_when_all_peers_refuse():
     assert kinds(job).count("PeersLeftOut") == 2
 
 
+def test_another_build_excludes_a_peer_unless_it_is_unknown():
+    owners = {"Lab.Double": ControllerVersion("lab:Lab", "1.2.3", "aaa")}
+    builds = {"here": {"lab": "aaa"}, "twin": {"lab": "aaa", "x": "y"}, "stale": {"lab": "bbb"}, "released": {}}
+    workers = [peer(name, controllers={"lab:Lab": "1.2.3"}, builds=each) for name, each in builds.items()]
+    job = LeaderHarness(grid(8), workers=workers, owners=owners)
+    assert {name for name, _ in job.openings} == {"here", "twin", "released"}
+    assert left_out(job) == {"stale": "has another build of lab 1.2.3"}
+
+
 def test_controller_version_mismatch_excludes_peer():
     owners = {"Lab.Double": ControllerVersion("lab:Lab", "1.2.3")}
     workers = [

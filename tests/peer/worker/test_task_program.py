@@ -79,6 +79,14 @@ def test_attack_a_malformed_task_is_refused(task):
         programs().make(opened(task), [], own=False)
 
 
+def test_a_step_that_needs_another_build_is_refused():
+    admission, task, software = programs(builds={"tests": "aaa"}), call("Lab.Anything"), {"tests": "1.0"}
+    for builds in ({}, {"tests": "aaa"}):
+        assert admission.make(opened(task, software=software, builds=builds), [], own=True).activity == "Lab.Anything"
+    with pytest.raises(StepRefusedError, match="has another build of tests"):
+        admission.make(opened(task, software=software, builds={"tests": "bbb"}), [], own=True)
+
+
 def test_a_step_that_needs_other_software_is_refused():
     with pytest.raises(StepRefusedError, match=r"has tests 1\.0"):
         programs().make(opened(call("Lab.Anything"), software={"tests": "2.0"}), [], own=True)
