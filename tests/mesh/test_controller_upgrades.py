@@ -176,6 +176,10 @@ def test_a_device_that_missed_a_build_is_left_out_until_it_catches_up(pair, scri
     assert variables(first.run_ok("run", script, *ON_D1, "--json")) == results(10)
     assert "another build" not in first.run("peers").stderr
 
+    first.run_ok("install", wheel(tmp_path, "0.1.1", 1), patience_s=300)
+    resumed = first.run("resume", failed)
+    assert resumed.returncode == 0 and "newer, compatible version: it has lab 0.1.1" in resumed.stderr, resumed.stderr
+
 
 @pytest.mark.long
 def test_each_run_uses_the_latest_edit_of_an_editable_package(pair, script, tmp_path):
@@ -197,6 +201,14 @@ def test_each_run_uses_the_latest_edit_of_an_editable_package(pair, script, tmp_
         done = first.run("run", script, "--json")
         assert variables(done.stdout) == results(factor)
         assert "alone" not in done.stderr
+
+    module = source / "lab/__init__.py"
+    module.write_text(module.read_text().replace("def Factor", "def Renamed"))
+    (renamed := tmp_path / "renamed.wit").write_text("Job:Main() { Return(Lab.Renamed()); }")
+    assert first.run_ok("run", str(renamed)) == "returned = 3\n"
+    module.write_text(module.read_text().replace("def Renamed", "def Factor"))
+    refused = first.run("run", script, *ON_D1)
+    assert "d1 has another build of lab 0.1.0" in refused.stderr and "meshwit install" in refused.stderr
 
     (busy := tmp_path / "busy.wit").write_text("Job:Main() { Sleep(600); }")
     first.run_ok("run", str(busy), "--detach")

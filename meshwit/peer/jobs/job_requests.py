@@ -23,6 +23,7 @@ from meshwit.files.atomic_write import write_cache
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used, names_used
+from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.job_tasks import grid_tasks, list_fallbacks
 from meshwit.lang.runtime.missing_modules import require_modules
@@ -55,7 +56,7 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.peer_records import MEMBER
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.peer.protocol.package_versions import required_software
+from meshwit.peer.protocol.package_versions import installed_builds, required_software
 from meshwit.peer.protocol.stream_needs import StreamNeeds, StreamReport, parse_needs, parse_timeout
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
@@ -170,7 +171,11 @@ class JobRequests:
             raise PeerError(str(error)) from None
         if asked.queue.borrow:
             self.check_borrowing(asked.guest)
-        script = await self._compile(asked)
+        try:
+            script = await self._compile(asked)
+        except ScriptError:  # it may use what a changed package has gained
+            self._check_packages(installed_builds(self.engine.device.owners))
+            raise
         name = asked.job or next(iter(script.jobs))
         if name not in script.jobs:
             raise PeerError(f"there is no job `{name}` in {asked.filename}")

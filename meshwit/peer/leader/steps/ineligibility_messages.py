@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from meshwit.events import OTHER_BUILD
 from meshwit.lang.offer import Activity
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
@@ -46,7 +47,8 @@ def explain_no_worker(
         return message
     named = _name_work(activities)
     reasons = "; ".join(f"{name} {reason}" for name, reason in list(left_out.items())[:PEERS_NAMED_MAX])
-    return f"no peer can run {named}: {reasons or 'there is no peer'}"
+    advice = ". To put one build on your devices: meshwit install PACKAGE" if OTHER_BUILD in reasons else ""
+    return f"no peer can run {named}: {reasons or 'there is no peer'}{advice}"
 
 
 def _split(requirement: Requirement) -> Sequence[Requirement]:
