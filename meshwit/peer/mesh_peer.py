@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -52,6 +53,11 @@ from meshwit.system import SYSTEM
 from meshwit.updates.staging import DUE_VARIABLE, TRIAL_VARIABLE, WAITING, staging_folder, update_state
 from meshwit.version import __version__
 
+RELINK_VARIABLE: Final = "MESHWIT_RELINK"
+"""Passes the ids of the linked peers through a restart."""
+RELINK_WITHIN_S: Final = 15.0
+"""How long after a restart new jobs wait for those peers. Lower fails a job that only one of them can run; higher
+delays jobs if one was switched off meanwhile."""
 MEET_EVERY_S: Final = 0.01
 SEEN_WITHIN_S: Final = 0.5
 """Time in which multicast finds members nearby, also those that have moved to another address."""
@@ -145,6 +151,8 @@ class MeshPeer:
                 on_merge=self._merge,
             ) as (parts, self.exchange):
                 self._parts = parts
+                earlier, until = os.environ.pop(RELINK_VARIABLE, "").split(), time.monotonic() + RELINK_WITHIN_S
+                parts.jobs.await_members = partial(_await_workers, parts, earlier, until)
                 if not (self._options.for_command or self._options.ends_at):
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
                     parts.spawn(self._watch_installs(parts, profile.folder))
@@ -206,6 +214,7 @@ class MeshPeer:
     def _restart(self, parts: PeerComponents, folder: Path, message: str) -> None:
         self._event_feed.publish("installed", message)
         self.starts_again = parts.jobs.refuses = True
+        os.environ[RELINK_VARIABLE] = " ".join(parts.jobs.engine.linked_peers())
         runtime_file.write(folder, runtime_file.starting_record())  # before a client is refused: it then asks again
         self.end()
 
@@ -504,3 +513,9 @@ class MeshPeer:
         if found[0].me:
             raise PeerError(f"{found[0].name} is this peer", "run: meshwit leave, or meshwit down")
         return found[0]
+
+
+async def _await_workers(parts: PeerComponents, peers: Sequence[str], until: float) -> None:
+    """Wait until these peers can work for the jobs that are led here, at most until that monotonic time."""
+    while time.monotonic() < until and not parts.jobs.engine.leader_service.workers.keys() >= set(peers):
+        await asyncio.sleep(MEET_EVERY_S)

@@ -115,11 +115,11 @@ def test_an_installation_refuses_or_waits_for_jobs(pair, script, tmp_path):
     second.run_ok("pause", job)
     waiting = start(first, "install", upgrade, "--wait")
     read_until(waiting, f"waiting for {job}  Main (paused")
-    second.run_ok("resume", job, "--detach")
     following = start(second, "result", job, "--wait", "--json")
+    resuming = start(second, "resume", job)
     gate.unlink()
     assert variables(wait_for_exit(following, *pair)[1]) == results(1)
-    assert wait_for_exit(waiting, *pair)[0] == 0
+    assert wait_for_exit(resuming, *pair)[0] == wait_for_exit(waiting, *pair)[0] == 0
     assert variables(first.run_ok("run", script, *ON_D1, "--json")) == results(2)
     assert "The results of Lab.Factor were computed again" in second.run_ok("result", job, "--json")
 

@@ -97,9 +97,9 @@ meshwit install .
 meshwit run example.wit
 ```
 
-`meshwit install` puts it on this device and on all others that are yours. Type it again after a change, and when a device
-that was off is back: jobs leave out devices with other code. It refuses while a job uses the package, unless you add
-`--wait`. Raise the version in `pyproject.toml` before you pass a change on to other people.
+`meshwit install` puts it on this device and on all others that are yours. Type it again after a change, and when a
+device that was off is back: jobs leave out devices with other code. It refuses while a job uses the package, unless you
+add `--wait`. Raise the version in `pyproject.toml` before you pass a change on to other people.
 
 The tests run the code of this folder, installed or not. After `pip install -e .`, so do the jobs of this device.
 

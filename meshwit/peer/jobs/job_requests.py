@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import re
 import shutil
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
 from typing import Any, Final
 
@@ -98,6 +98,8 @@ class JobRequests:
         """Raises PeerError if a job cannot borrow."""
         self.on_outdated: Callable[[str], object] = lambda _change: None
         """Called with the change of a package that new work needs, so that an idle peer can restart at once."""
+        self.await_members: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
+        """Waits for the links that a restart has interrupted, since a job fails if no linked peer can run it."""
         self._compiling = 0
         self._roster = roster
         self.known_jobs = engine.services.known_jobs
@@ -171,6 +173,7 @@ class JobRequests:
             raise PeerError(str(error)) from None
         if asked.queue.borrow:
             self.check_borrowing(asked.guest)
+        await self.await_members()
         try:
             script = await self._compile(asked)
         except ScriptError:  # it may use what a changed package has gained
