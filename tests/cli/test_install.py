@@ -10,7 +10,7 @@ import pytest
 from meshwit.client.device import controller_install
 from meshwit.client.device.blocking_jobs import list_dependent_jobs, plan_installation
 from meshwit.peer.control.api import JobView, PeerView
-from meshwit.peer.control.package_messages import DependentJob, PackageReport
+from meshwit.peer.jobs.installation.messages import DependentJob, PackageReport
 from meshwit.plugins.packages import ControllerPackage
 from tests.fake_peer import DEN, FakePeer, ServedPeer
 

@@ -123,7 +123,7 @@ def test_an_installation_refuses_or_waits_for_jobs(pair, script, tmp_path):
     assert variables(first.run_ok("run", script, *ON_D1, "--json")) == results(2)
     assert "The results of Lab.Factor were computed again" in second.run_ok("result", job, "--json")
 
-    plan = first.run_ok("run", script, "--every", "daily 03:00", "--detach").strip()
+    plan = first.run_ok("run", script, "--every", "day", "--at", "03:00", "--detach").strip()
     refused = first.run("install", wheel(tmp_path, "0.3.0", 3))
     assert refused.returncode == 1 and f"{plan}  Main (scheduled" in refused.stderr, refused.stderr
 
@@ -210,7 +210,7 @@ def test_each_run_uses_the_latest_edit_of_an_editable_package(pair, script, tmp_
     refused = first.run("run", script, *ON_D1)
     assert "d1 has another build of lab 0.1.0" in refused.stderr and "meshwit install" in refused.stderr
 
-    (busy := tmp_path / "busy.wit").write_text("Job:Main() { Sleep(600); }")
+    (busy := tmp_path / "busy.wit").write_text("Job:Main() { Pause(600000); }")
     first.run_ok("run", str(busy), "--detach")
     (source / "lab/factor.txt").write_text("4")
     done = first.run("run", script, "--json")

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from meshwit.model.display_text import one_line
-from meshwit.peer.control.package_messages import DependentJob, PackageReport
 from meshwit.peer.control.views import RUNS, SCHEDULED, UNFINISHED, JobView, PeerView
+from meshwit.peer.jobs.installation.messages import DependentJob, PackageReport
 from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.packages import ControllerPackage, can_run, package_of
 

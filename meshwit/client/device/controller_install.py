@@ -24,7 +24,7 @@ from meshwit.environments.recipes import missing_wheels
 from meshwit.environments.repacking import write_wheel
 from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.peer.control.package_messages import PackageReport
+from meshwit.peer.jobs.installation.messages import PackageReport
 from meshwit.plugins.packages import ControllerPackage, package_of
 from meshwit.plugins.wheels import (
     InstallError,

@@ -15,7 +15,7 @@ from meshwit.client.connection.control_client import ControlClient, OtherVersion
 from meshwit.client.device.blocking_jobs import describe_blocking, list_dependent_jobs, plan_installation
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.peer.control.package_messages import HOLD_S, ROUTE, DependentJob, PackageQuery, PackageReport
+from meshwit.peer.jobs.installation.messages import HOLD_S, ROUTE, DependentJob, PackageQuery, PackageReport
 from meshwit.plugins.packages import ControllerPackage
 
 LOOK_EVERY_S: Final = 2.0

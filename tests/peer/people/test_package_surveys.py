@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from meshwit.peer.control.api import InstallingError
-from meshwit.peer.control.package_messages import PackageQuery
 from meshwit.peer.jobs.installation.install_holds import InstallHolds
+from meshwit.peer.jobs.installation.messages import PackageQuery
 from meshwit.peer.jobs.installation.package_surveys import PackageSurveys
 from tests.peer.people.studio import second_device, studio, submit
 

@@ -16,7 +16,7 @@ import msgspec
 
 from meshwit.files.atomic_write import write_cache
 from meshwit.peer.control.api import InstallingError
-from meshwit.peer.control.package_messages import HOLD_S
+from meshwit.peer.jobs.installation.messages import HOLD_S
 
 FILE_NAME: Final = "installing.json"
 

@@ -16,8 +16,8 @@ from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.json_routes import post_route
-from meshwit.peer.control.package_messages import ROUTE, DependentJob, PackageQuery, PackageReport
 from meshwit.peer.control.views import SCHEDULED, UNFINISHED
+from meshwit.peer.jobs.installation.messages import ROUTE, DependentJob, PackageQuery, PackageReport
 from meshwit.peer.jobs.queue.queued_jobs import QueuedJobs
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.package_versions import required_builds, required_software
