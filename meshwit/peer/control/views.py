@@ -60,7 +60,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         resting: why it takes no work from other devices now; empty if it does.
         drained: it was taken out of service; `may_drain` if this device may change that.
         failures: recent items that failed there but succeeded elsewhere, if there are several; `note` has the error.
-        builds: a digest of the contents of each package with controllers; empty up to version 0.1.4.
+        builds: a digest of the contents of each package with controllers; empty up to version 0.1.3.
         other_builds: the packages of which it has another build than this device, or another version.
     """
 
