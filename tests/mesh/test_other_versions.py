@@ -102,6 +102,36 @@ def test_newer_device_is_excluded_but_can_take_over(
                 site.stop()
 
 
+@pytest.mark.long
+def test_newer_code_continues_a_job_only_on_request(tmp_path: Path):
+    require_netlab()
+    (script := tmp_path / "work.wit").write_text(WORK)
+    notes = ItemLog(tmp_path / "notes")
+    old, new = install(tmp_path / "old", "1.2"), install(tmp_path / "new", "1.4")
+    with (new / "meshwit_test_site.py").open("a") as module:
+        module.write("FACTOR = 10\n")
+    with Netlab(2) as lab:
+        older = Site(lab.host(0), tmp_path / "older", "older", old)
+        sites = [older, Site(lab.host(1), tmp_path / "newer", "newer", new)]
+        try:
+            open_mesh(sites)
+            with notes.held_until_all_began(["older"], *sites):
+                work = ("--notes", str(notes), "--count", "3", "--seconds", "0")
+                job = older.run_ok("run", str(script), *work, "--detach").strip()
+                notes.wait_until(["older"], 1, *sites)
+                assert older.job(job)["standbys"] == []
+                older.kill()
+            older.installed = new
+            older.up()
+            wait_for(lambda: "it is waiting for you" in older.read_log(), "it offers the job", *sites)
+            assert older.job(job)["state"] == "interrupted"
+            done = older.run("resume", job)
+            assert done.returncode == 0 and "newer, compatible version" in done.stderr, done.stderr
+        finally:
+            for site in sites:
+                site.stop()
+
+
 def _leaders(site: Site, job: str) -> list[str]:
     """Who leads the job, as this device knows it."""
     return [each["leader"] for each in site.get("jobs") if each["id"] == job]

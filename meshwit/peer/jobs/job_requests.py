@@ -421,7 +421,9 @@ class JobRequests:
             raise PeerError("this peer stores no jobs")
         replication = self.engine.replicated.replication
         try:
-            _, _, replay = await replication.replay(job)
+            spec, _, replay = await replication.replay(job)
+            if self.engine.replicated.has_other_build(spec):
+                return True
             if replay.paused and self.known_jobs.is_held(job):  # the holder's records show whether it knew that
                 await replication.gather(job)
                 _, _, replay = await replication.replay(job)

@@ -54,6 +54,7 @@ from meshwit.peer.protocol.package_versions import (
     describe_mismatch,
     installed_builds,
     installed_software,
+    list_other_builds,
     required_builds,
     required_software,
 )
@@ -133,6 +134,7 @@ class ReplicatedJobs:
             | CALL_LAYOUT
         )
         self._builds = installed_builds(leader_service.owners)
+        self._upgraded: set[str] = set()
         self._package_change = device.package_change
         self._codec = device.codec
         self._compile_script = device.compile_script
@@ -365,9 +367,18 @@ class ReplicatedJobs:
         self._restarts[job] += 1
         return self._restarts[job] <= RESTARTS_MAX and self.replication.restart(job)
 
+    def has_other_build(self, spec: JobSpec) -> bool:
+        """Whether a job would continue with other code here, which only a person may decide."""
+        return spec.id not in self._upgraded and bool(list_other_builds(self._builds, spec.builds or {}))
+
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
-        """See `JobResumer.resume`. Raises PeerError."""
-        await self._resumer.resume(job, again, items)
+        """See `JobResumer.resume`. It accepts other code under a compatible newer version. Raises PeerError."""
+        self._upgraded.add(job)
+        try:
+            await self._resumer.resume(job, again, items)
+        except PeerError:
+            self._upgraded.discard(job)
+            raise
 
     async def find_spec(self, job: str) -> JobSpec | None:
         """The whole specification of a job; None if it cannot be read here."""
@@ -415,6 +426,8 @@ class ReplicatedJobs:
             self._software, spec.software or {}, (self._builds, spec.builds or {}), or_newer=True
         ):
             raise CannotLeadError(why)
+        if self.has_other_build(spec):
+            raise CannotLeadError("has newer code than the job began with")
         if change := self._package_change(list(spec.software or ())):
             raise CannotLeadError(f"has changed its software: {change}")
         try:

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import peer_records
 from meshwit.peer.mesh.roster import Roster
+from meshwit.peer.protocol.package_versions import list_other_builds
 from meshwit.peer.transport.nat.relay_choice import spread_over_sites
-from meshwit.plugins.builds import builds_differ
 from meshwit.plugins.registry import OWN
 
 
@@ -27,7 +27,7 @@ def rank_standbys(roster: Roster, leader: PeerId, candidates: Iterable[PeerId]) 
             shares_device = local is not None and member.device == local.device
             is_alike = local is None or (
                 (member.controllers == local.controllers or _list_plugins(member) == _list_plugins(local))
-                and not any(builds_differ(build, local.builds.get(name, "")) for name, build in member.builds.items())
+                and not list_other_builds(member.builds, local.builds)
             )
             ranked.append((shares_device, not is_alike, not is_steady(known.load), -known.scores.get("score", 0), peer))
     return spread_over_sites([peer for *_, peer in sorted(ranked)], roster.paths)

@@ -2,8 +2,8 @@
 
 Other versions may produce different results or unreadable values. A leader therefore assigns tasks only to peers
 with matching versions and builds, and a worker refuses steps that need others (the leader's information may be stale).
-If the leader is lost, finishing matters more: a peer with compatible newer versions resumes the job. Their numbers
-promise the same results, which another build of the same version does not.
+If the leader is lost, a peer with compatible newer versions may resume the job, but on its own only if the contents are
+not known to differ.
 """
 
 from __future__ import annotations
@@ -68,6 +68,11 @@ def installed_builds(owners: Mapping[str, ControllerVersion]) -> Builds:
 def required_builds(names: Iterable[str], owners: Mapping[str, ControllerVersion]) -> Builds:
     """The builds of the `required_software`."""
     return installed_builds(_select(names, owners))
+
+
+def list_other_builds(here: Mapping[str, str], wanted: Mapping[str, str]) -> list[str]:
+    """The packages whose contents are known to differ from those that are wanted, whatever their versions."""
+    return sorted(package for package, build in wanted.items() if builds_differ(here.get(package, ""), build))
 
 
 def _select(names: Iterable[str], owners: Mapping[str, ControllerVersion]) -> dict[str, ControllerVersion]:
