@@ -119,7 +119,12 @@ def advertised_version(package: ControllerPackage) -> str:
     if not describe_change(package):
         return package.version
     now = _current_metadata(package)
-    return f"replaced by {now.version}{RESTART_ADVICE}" if now is not None else "uninstalled"
+    return describe_replacement(now.version) if now is not None else "uninstalled"
+
+
+def describe_replacement(version: str) -> str:
+    """What a peer advertises in place of a package's version until it has restarted to load this one."""
+    return f"replaced by {version}{RESTART_ADVICE}"
 
 
 def first_package_change(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:

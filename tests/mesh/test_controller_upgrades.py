@@ -146,6 +146,21 @@ def test_a_job_submitted_during_an_installation_waits_for_it(pair, script, tmp_p
 
 
 @pytest.mark.long
+def test_a_job_waits_for_a_busy_device_to_load_the_new_version(pair, script, tmp_path):
+    first, second = pair
+    first.run_ok("install", wheel(tmp_path, "0.1.0", 1), patience_s=300)
+    (other := tmp_path / "other.wit").write_text('Job:Main() { Delay(3600000) { Trace("late"); } }')
+    busy = second.run_ok("run", str(other), "--detach").strip()
+    assert "d1 is busy" in first.run("install", wheel(tmp_path, "0.2.0", 10), patience_s=300).stderr
+
+    run = start(first, "run", script, *ON_D1)
+    read_until(run, "d1: restarts for an installation once it is idle")
+    second.run_ok("cancel", busy)
+    code, out, err = wait_for_exit(run, *pair)
+    assert code == 0 and "110]" in out, out + err
+
+
+@pytest.mark.long
 def test_a_device_that_missed_a_build_is_left_out_until_it_catches_up(pair, script, tmp_path):
     first, second = pair
     first.run_ok("install", wheel(tmp_path, "0.1.0", 1), patience_s=300)

@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+import msgspec
+
 from meshwit.events import FOR_CLUSTER
 from meshwit.lang.offer import Activity
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.package_versions import ControllerVersion
+from meshwit.plugins.packages import RESTART_ADVICE, describe_replacement
 
 NAMED_MAX: Final = 3
 
@@ -31,6 +35,21 @@ def find_awaited_activity(activities: Sequence[Activity], workers: Collection[Wo
     return next((each for each in lacking if not any(peer.has_controller(each.controller) for peer in members)), None)
 
 
+def restarted_workers(workers: Collection[WorkerPeer], owners: Collection[ControllerVersion]) -> list[WorkerPeer]:
+    """The peers that will restart by themselves to load these versions once they are idle, as they will be then."""
+    found = []
+    for worker in workers:
+        before = worker.controllers or {}
+        loaded = {
+            one.reference: one.version
+            for one in owners
+            if before.get(one.reference) == describe_replacement(one.version)
+        }
+        if loaded and not worker.lender and (worker.capabilities or {}).get("os") != "windows":
+            found.append(msgspec.structs.replace(worker, controllers={**before, **loaded}, builds={}))
+    return found
+
+
 def waiting_reason(
     step: StepRun,
     workers: Mapping[PeerId, WorkerPeer],
@@ -47,6 +66,8 @@ def waiting_reason(
     if not step.away and (awaited := find_awaited_activity(activities, workers.values())):
         return f"for a device that has the modules of `{awaited.name}` ({awaited.missing})"
     causes = [f"{each.name}: {each.resting or 'leaves before a task would end'}" for each in able]
-    causes += sorted(f"{names.get(peer, peer)}: offline" for peer in step.away if peer not in step.lenders)
+    for name, peer in sorted((names.get(peer, peer), peer) for peer in step.away if peer not in step.lenders):
+        why = step.left_out.get(name, "offline") if peer in workers else "offline"
+        causes.append(f"{name}: {'restarts for an installation once it is idle' if RESTART_ADVICE in why else why}")
     more = f"; {len(causes) - NAMED_MAX} more" if len(causes) > NAMED_MAX else ""
     return f"for a device that can run it ({'; '.join(causes[:NAMED_MAX])}{more})" if causes else ""

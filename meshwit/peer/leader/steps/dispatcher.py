@@ -23,7 +23,12 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
-from meshwit.peer.leader.steps.awaited_workers import find_awaited_activity, idle_clusters, waiting_reason
+from meshwit.peer.leader.steps.awaited_workers import (
+    find_awaited_activity,
+    idle_clusters,
+    restarted_workers,
+    waiting_reason,
+)
 from meshwit.peer.leader.steps.caller_presence import CallerPresence
 from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_worker, with_programs
 from meshwit.peer.leader.steps.ineligibility_messages import explain_no_worker, explain_refusals
@@ -130,7 +135,11 @@ class Dispatcher:
 
     def may_get_workers(self, step: StepRun, activities: Sequence[Activity]) -> bool:
         """True if a cluster could start a peer that runs a step, a search could find one, or one is awaited."""
-        if find_awaited_activity(activities, self.workers.values()):
+        owners = [self._owners[each.name] for each in activities if each.name in self._owners]
+        restarted = restarted_workers(self.workers.values(), owners)
+        due, _ = eligible_workers(restarted, activities, step.settings, self._owners)
+        step.away.update(each.id for each in due)  # so that the step also waits while they are gone
+        if due or find_awaited_activity(activities, self.workers.values()):
             return True
         return self.demand.may_find(step, activities) or bool(self._name_clusters(step, activities))
 
