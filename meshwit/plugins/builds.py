@@ -34,7 +34,12 @@ _IGNORED: Final = re.compile(
     r"|(^|/)([^/]*~|\.[^/]*\.sw.|\.?#[^/]*)$"
 )
 """What installers, Python, version control, file managers and editors put beside the files of a package."""
+_WHEEL_DATA: Final = re.compile(r"[^/]*-[^/]*\.data/(\w+)/")
+_INSTALLED_FOLDERS: Final = {"scripts": "bin/", "headers": "include/"}
+"""Where an installer puts those parts of a wheel's `.data` folder. The others lose their prefix."""
 _NATIVE_NAME: Final = re.compile(r"\.(so(\.\d+)*|pyd|pyc|dll|dylib|exe|lib|pdb)$|\.(dy)?libs/")
+_PYTHON_TAG: Final = re.compile(r"\.(cpython-|cp|pypy)\d+t?-")
+"""Tells apart the extension modules of editable installations, whose wheels need not name a platform."""
 _NATIVE_STARTS: Final = (b"\x7fELF", b"MZ\x90", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<arch>\n")
 
 
@@ -47,6 +52,11 @@ class PackageFile(msgspec.Struct, frozen=True, array_like=True):
     modified_ns: int
     digest: str
     is_native: bool
+
+    @property
+    def is_code(self) -> bool:
+        """Whether a process may import it."""
+        return self.is_native or self.name.endswith(".py")
 
     def has_changed(self) -> bool:
         """True if the file is gone, or has other contents now."""
@@ -98,8 +108,9 @@ def name_build(distribution: metadata.Distribution, contents: Sequence[PackageFi
     if not native:
         return portable
     tags = sorted(re.findall(r"^Tag: *(\S+)", distribution.read_text("WHEEL") or "", re.MULTILINE))
-    target = _digest([SYSTEM.name, platform.machine(), *tags, *(each.name for each in native)])
-    return f"{portable}-{target}-{_digest(each.digest for each in native)}"
+    pythons = sorted({found[0] for each in native if (found := _PYTHON_TAG.search(each.name))})
+    target = _digest([SYSTEM.name, platform.machine(), *tags, *pythons])
+    return f"{portable}-{target}-{_digest(each.name + each.digest for each in native)}"
 
 
 def builds_differ(one: str, other: str) -> bool:
@@ -112,7 +123,10 @@ def _list_recorded(distribution: metadata.Distribution) -> Iterator[tuple[str, s
     """The names and paths of the files that the installer has listed. Shared data is named from the prefix."""
     for row in csv.reader((distribution.read_text("RECORD") or "").splitlines()):
         if row:
-            yield re.sub(r"^(\.\./)+", "", row[0].replace("\\", "/")), str(distribution.locate_file(row[0]))
+            name = row[0].replace("\\", "/")
+            if found := _WHEEL_DATA.match(name):
+                name = _INSTALLED_FOLDERS.get(found[1], "") + name[found.end() :]
+            yield re.sub(r"^(\.\./)+", "", name), str(distribution.locate_file(row[0]))
 
 
 def _list_importable(package: str) -> Iterator[tuple[str, str]]:
@@ -145,6 +159,7 @@ def _read_file(name: str, path: str, status: os.stat_result) -> PackageFile:
             chunk = file.read(LARGE_BYTES)
     digest.update(carried)
     is_native = bool(_NATIVE_NAME.search(name)) or (start.startswith(_NATIVE_STARTS) and not name.endswith(".class"))
+    is_native &= not is_text  # a `.pdb` file may also describe a protein
     return PackageFile(name, path, status.st_size, status.st_mtime_ns, digest.hexdigest()[:32], is_native)
 
 

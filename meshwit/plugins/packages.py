@@ -22,6 +22,8 @@ GROUP = "meshwit.controllers"
 RESTART_ADVICE: Final = ": restart the peer"
 _PAUSE_PER_CHECK: Final = 10
 """A `ChangeCheck` pauses this many times as long as it took. Lower slows short steps of a package with many files."""
+_BEGUN_MAX: Final = 1000
+"""Pairs of a job and a package that a `ChangeCheck` remembers."""
 
 
 class ControllerPackage(msgspec.Struct, frozen=True):
@@ -88,19 +90,25 @@ def installed_packages(
         if point.dist is not None:
             grouped.setdefault(id(point.dist), (point.dist, set()))[1].add(package_of(point.value))
     found: dict[str, ControllerPackage] = {}
-    for distribution, names in grouped.values():
-        package = _read_metadata(distribution)
-        if package_of(__name__) not in names:
-            contents = read_contents(distribution, names, is_temporary=is_temporary)
-            package = msgspec.structs.replace(package, build=name_build(distribution, contents), contents=contents)
-        found |= dict.fromkeys(sorted(names), package)
+    described = [(_read_metadata(distribution), distribution, names) for distribution, names in grouped.values()]
+    for package, distribution, names in sorted(described, key=lambda each: each[0].distribution or ""):
+        if package_of(__name__) in names:
+            found |= dict.fromkeys(sorted(names), package)
+            continue
+        own = read_contents(distribution, names, is_temporary=is_temporary)
+        for name in sorted(names):
+            # Several distributions may share a namespace package, which then has the files of them all.
+            files = {each.name: each for each in (*(found[name].contents if name in found else ()), *own)}
+            contents = tuple(files[each] for each in sorted(files))
+            found[name] = msgspec.structs.replace(package, build=name_build(distribution, contents), contents=contents)
     return found
 
 
-def describe_change(package: ControllerPackage) -> str:
+def describe_change(package: ControllerPackage, *, with_data: bool = True) -> str:
     """Describe how an installed package has changed; empty if it has not.
 
-    Added files do not count: an activity may keep a download beside its module, which must not fail its own job.
+    An activity may keep a download or a log beside its module, which must not fail its own job. So added files never
+    count, and what happens during a job is judged without `with_data`, by code alone.
     """
     now = _current_metadata(package)
     if now is None:
@@ -108,7 +116,9 @@ def describe_change(package: ControllerPackage) -> str:
     if (now.version, now.files) != (package.version, package.files):
         started = f"with {package.version}" if now.version != package.version else "with another build of it"
         return f"{now.distribution} {now.version} was installed since this peer started {started}{RESTART_ADVICE}"
-    if edited := next((each.name for each in package.contents if each.has_changed()), ""):
+    if edited := next(
+        (each.name for each in package.contents if (with_data or each.is_code) and each.has_changed()), ""
+    ):
         return f"{edited} of {package.distribution} was changed since this peer started{RESTART_ADVICE}"
     return ""
 
@@ -116,7 +126,7 @@ def describe_change(package: ControllerPackage) -> str:
 def advertised_version(package: ControllerPackage) -> str:
     """The package version that a peer advertises. If the package has changed, this is a message that matches no
     version, so peers of all releases exclude this one and show it as the reason."""
-    if not describe_change(package):
+    if not describe_change(package, with_data=False):
         return package.version
     now = _current_metadata(package)
     return describe_replacement(now.version) if now is not None else "uninstalled"
@@ -128,27 +138,43 @@ def describe_replacement(version: str) -> str:
 
 
 def first_package_change(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:
-    """Describe the first change among these controllers' packages; empty if none."""
+    """Describe the first change to the code of these controllers' packages; empty if none."""
     found = (packages.get(package) for package in dict.fromkeys(map(package_of, references)))
-    return next(filter(None, (describe_change(package) for package in found if package is not None)), "")
+    return next(
+        filter(None, (describe_change(package, with_data=False) for package in found if package is not None)), ""
+    )
 
 
 class ChangeCheck:
-    """`first_package_change` for every step of every job, in a bounded part of the time."""
+    """Looks for changed packages before every job and step, in a bounded part of the time."""
 
     def __init__(self, packages: Mapping[str, ControllerPackage]) -> None:
         self._packages = packages
-        self._trusted_until: dict[str, float] = {}
+        self._trusted_until: dict[tuple[str, bool], float] = {}
+        self._begun: dict[tuple[str, str], None] = {}
 
-    def __call__(self, references: Iterable[str]) -> str:
-        """Describe the first change among these controllers' packages; empty if none."""
+    def __call__(self, references: Iterable[str], job: str) -> str:
+        """Describe the first change among these controllers' packages; empty if none.
+
+        Data files count only until a job has passed this check once. `job` is empty for one that is being submitted.
+        """
         for name in dict.fromkeys(map(package_of, references)):
-            if name in self._packages and time.monotonic() >= self._trusted_until.get(name, 0.0):
-                began = time.thread_time()
-                if change := describe_change(self._packages[name]):
-                    return change
-                self._trusted_until[name] = time.monotonic() + (time.thread_time() - began) * _PAUSE_PER_CHECK
+            if name in self._packages and (change := self._look(name, with_data=(job, name) not in self._begun)):
+                return change
+            if job:
+                self._begun.pop((job, name), None)
+                self._begun[job, name] = None
+                if len(self._begun) > _BEGUN_MAX:
+                    del self._begun[next(iter(self._begun))]
         return ""
+
+    def _look(self, name: str, *, with_data: bool) -> str:
+        if time.monotonic() < self._trusted_until.get((name, with_data), 0.0):
+            return ""
+        began = time.thread_time()
+        if not (change := describe_change(self._packages[name], with_data=with_data)):
+            self._trusted_until[name, with_data] = time.monotonic() + (time.thread_time() - began) * _PAUSE_PER_CHECK
+        return change
 
 
 def _current_metadata(package: ControllerPackage) -> ControllerPackage | None:

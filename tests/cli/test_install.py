@@ -79,10 +79,7 @@ def test_scripts_of_earlier_releases_count_as_using_all_that_their_leader_has():
     assert found == [("j1", "paused", {"lottery": "1.0"}), ("j3", "running", {"lottery": "0.9"})]
 
 
-def test_unready_devices_are_listed_with_reasons(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(controller_install, "READY_WITHIN_S", 0.5)
+def test_unready_devices_are_listed_with_reasons(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     busy, pc = view("busy", "1.1"), view("pc", "1.0", system="windows")
     before = [view("den", "1.0"), view("otter", "1.0"), busy, view("gone", "1.0"), pc]
     after = [view("den", "1.1", "new", 2), view("otter", "", "", 2), busy, pc]

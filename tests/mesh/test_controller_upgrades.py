@@ -149,15 +149,19 @@ def test_a_job_submitted_during_an_installation_waits_for_it(pair, script, tmp_p
 def test_a_job_waits_for_a_busy_device_to_load_the_new_version(pair, script, tmp_path):
     first, second = pair
     first.run_ok("install", wheel(tmp_path, "0.1.0", 1), patience_s=300)
-    (other := tmp_path / "other.wit").write_text('Job:Main() { Delay(3600000) { Trace("late"); } }')
+    (other := tmp_path / "other.wit").write_text("Job:Main() { Pause(3600000); }")
     busy = second.run_ok("run", str(other), "--detach").strip()
-    assert "d1 is busy" in first.run("install", wheel(tmp_path, "0.2.0", 10), patience_s=300).stderr
+    installing = start(first, "install", wheel(tmp_path, "0.2.0", 10), "--wait")
+    read_until(installing, "waiting until d1 is idle")
+    assert variables(first.run_ok("run", script, "--json")) == results(10)
+    assert "was installed since this peer started" in second.run("run", script, "--detach").stderr
 
     run = start(first, "run", script, *ON_D1)
     read_until(run, "d1: restarts for an installation once it is idle")
     second.run_ok("cancel", busy)
     code, out, err = wait_for_exit(run, *pair)
     assert code == 0 and "110]" in out, out + err
+    assert "Lab 0.2.0 is ready on d0, d1" in wait_for_exit(installing, *pair)[1]
 
 
 @pytest.mark.long
@@ -179,8 +183,6 @@ def test_a_device_that_missed_a_build_is_left_out_until_it_catches_up(pair, scri
         assert "d1" in said and "another build of lab" in said and "meshwit install" in said, said
     assert variables(first.run_ok("run", script, "--json")) == results(10)
     assert variables(second.run_ok("run", script, "--json")) == results(1)
-    refused = first.run("resume", failed)
-    assert refused.returncode and "it has another build of lab 0.1.0" in refused.stderr, refused.stderr
 
     gate.write_text("")
     job = first.run_ok("run", script, "--gate", str(gate), "--detach").strip()
@@ -191,9 +193,8 @@ def test_a_device_that_missed_a_build_is_left_out_until_it_catches_up(pair, scri
     assert variables(first.run_ok("run", script, *ON_D1, "--json")) == results(10)
     assert "another build" not in first.run("peers").stderr
 
-    first.run_ok("install", wheel(tmp_path, "0.1.1", 1), patience_s=300)
     resumed = first.run("resume", failed)
-    assert resumed.returncode == 0 and "newer, compatible version: it has lab 0.1.1" in resumed.stderr, resumed.stderr
+    assert resumed.returncode == 0 and "but it has another build of lab 0.1.0" in resumed.stderr, resumed.stderr
 
 
 @pytest.mark.long

@@ -126,7 +126,7 @@ def test_newer_code_continues_a_job_only_on_request(tmp_path: Path):
             wait_for(lambda: "it is waiting for you" in older.read_log(), "it offers the job", *sites)
             assert older.job(job)["state"] == "interrupted"
             done = older.run("resume", job)
-            assert done.returncode == 0 and "newer, compatible version" in done.stderr, done.stderr
+            assert done.returncode == 0 and "but it has meshwit_test_site 1.4" in done.stderr, done.stderr
         finally:
             for site in sites:
                 site.stop()

@@ -282,6 +282,11 @@ def test_calls_of_one_task_pass_any_object_to_each_other(scripts):
     assert outcome.variables["all"] == [(18, 18, 2, SALES), (18, 18, 3, SALES)]
 
 
+def test_a_script_sees_converted_values_within_a_task(scripts):
+    call = '[String(Results.Iterables().Range), Results.Iterables().Set == ["a", "b", "c"]]'
+    assert scripts.value(f"Grid.ForEach(i in [1]) => Tuple({call})") == [(["[0, 1]", True],)]
+
+
 def test_sums_add_converted_results(scripts):
     assert scripts.value("Grid.Sum(i in Int.Range(0, 200)) => Results.NestedCounter()") == {"words": {"a": 400}}
 

@@ -12,7 +12,7 @@ import pytest
 
 from meshwit.peer.monitors.install_watch import InstallWatch
 from meshwit.plugins.builds import LARGE_BYTES, builds_differ
-from meshwit.plugins.packages import describe_change, installed_packages
+from meshwit.plugins.packages import ChangeCheck, describe_change, installed_packages
 from meshwit.plugins.wheels import packages_in
 from tests.environments.packages import publish, uv
 
@@ -53,6 +53,8 @@ def differ(one, other):
         ({"lab_common.py": b""}, True),
         ({"../share/lab/weights": b"1"}, True),
         ({"lab/model.bin": b"\0\n"}, True),
+        ({"lab/receptor.pdb": b"ATOM      1  N\n"}, True),
+        ({"lab-1.0.data/scripts/tool": b"#!python", "lab-1.0.data/headers/lab.h": b""}, False),
         ({"lab/__init__.py": b"FACTOR = 1\r\nOFFSET = 0\r\n", "lab/table.csv": b"a,b\r\n1,2\r\n"}, False),
         ({"lab/__pycache__/__init__.cpython-313.pyc": b"\0", "lab/.DS_Store": b"\0"}, False),
         ({"../bin/lab": b"#!/opt/python", "../Scripts/lab.exe": b"MZ", "lab-1.0.dist-info/INSTALLER": b"uv"}, False),
@@ -79,6 +81,7 @@ def test_native_code_counts_within_a_platform(tmp_path):
     rebuilt = FILES | native | {"lab/fast.so": b"\x7fELF\0two"}
     assert not differ(linux, lay_out(tmp_path / "arm", rebuilt, LINUX.replace("x86_64", "aarch64")))
     assert differ(linux, lay_out(tmp_path / "rebuilt", rebuilt, LINUX))
+    assert differ(linux, lay_out(tmp_path / "extended", rebuilt | {"lab/more.so": b"\x7fELF\0"}, LINUX))
     assert differ(linux, lay_out(tmp_path / "changed", for_windows | {"lab/table.csv": b""}, WINDOWS))
 
 
@@ -123,6 +126,31 @@ def test_edits_are_noticed_but_only_changed_files_stop_work(tmp_path, monkeypatc
     assert look() == ("lab 1.0", "")
     table.write_bytes(b"a,b\n1,3\n")
     assert look() == ("lab 1.0", "lab/table.csv of lab was changed since this peer started: restart the peer")
+
+
+def test_a_job_may_write_to_the_data_of_its_package_but_not_to_its_code(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(site := lay_out(tmp_path / "site", FILES))
+    monkeypatch.setattr("meshwit.plugins.packages._PAUSE_PER_CHECK", 0)
+    check = ChangeCheck(installed_packages())
+    assert check(["lab:Lab"], "first") == ""
+    (site / "lab/table.csv").write_text("a log line")
+    assert check(["lab:Lab"], "first") == ""
+    assert all("table.csv" in check(["lab:Lab"], job) for job in ("", "second", "second"))
+    (site / "lab/__init__.py").write_text("FACTOR = 10")
+    assert "__init__.py" in check(["lab:Lab"], "first")
+
+
+def test_distributions_that_share_a_namespace_all_count(tmp_path):
+    def build(*sites):
+        found = metadata.distributions(path=list(map(str, sites)))
+        points = [point for each in found for point in each.entry_points.select(group="meshwit.controllers")]
+        return installed_packages(points)["lab"].build
+
+    one, two, changed = (
+        lay_out(tmp_path / name, {f"lab/{module}.py": code})
+        for name, module, code in (("one", "a", b"1"), ("two", "b", b"2"), ("changed", "a", b"3"))
+    )
+    assert build(one, two) == build(two, one) != build(changed, two)
 
 
 def test_a_large_file_is_read_once(tmp_path):

@@ -81,7 +81,10 @@ def _install_on_mesh(client: ControlClient, wheel: Path, *, wait: bool) -> None:
         if any(one.me for one in devices):
             install_wheel(wheel.name, wheel.read_bytes())
         replaced = [one for one in devices if one.name not in lacking]
-        lacking += find_unready_peers(client, replaced, controllers_in(wheel), new, wait=wait)
+        _await_restarts(client, replaced)
+    if wait:  # without the hold, since what keeps a device busy may itself be waiting to start a job
+        _await_restarts(client, replaced, awaits_busy=True)
+    lacking += find_unready_peers(client, replaced, controllers_in(wheel), new)
     known = client.peers()
     if away := [sanitize_name(one.name) for one in known if one.own and one.state != "alive"]:
         console.say(f"offline: {', '.join(away)}; run this again when they are back")
@@ -129,32 +132,32 @@ def _dependencies(wheel: Path, there: Executor) -> dict[str, bytes]:
     return wheels
 
 
-def find_unready_peers(
-    client: ControlClient,
-    replaced: list[PeerView],
-    controllers: list[str],
-    new: Mapping[str, ControllerPackage],
-    *,
-    wait: bool = False,
-) -> list[str]:
-    """Wait briefly for peers to load what was installed on them, and report where each controller is ready.
-
-    With `wait`, also wait for those that are busy. Returns the names of those that need intervention, after reporting
-    why.
-    """
+def _await_restarts(client: ControlClient, replaced: list[PeerView], *, awaits_busy: bool = False) -> None:
+    """Wait briefly for peers to load what was installed on them, and on request for as long as they are busy."""
     until = time.monotonic() + READY_WITHIN_S
     awaited: set[str] = set()
-    while True:
+    while time.monotonic() < until:
         present = {one.id: one for one in _list_linked(client)}
-        late = [one for one in replaced if not _has_restarted(one, present.get(one.id, one))]
-        if wait and (busy := {one.name for one in late if _is_restart_deferred(present.get(one.id))}):
+        if not (late := _list_unrestarted(replaced, present)):
+            return
+        if awaits_busy and (busy := {one.name for one in late if _is_restart_deferred(present.get(one.id))}):
             for name in sorted(busy - awaited):
                 console.say(f"waiting until {sanitize_name(name)} is idle")
             awaited |= busy
             until = time.monotonic() + READY_WITHIN_S
-        if not late or time.monotonic() >= until:
-            break
         time.sleep(0.2)
+
+
+def _list_unrestarted(replaced: list[PeerView], present: Mapping[str, PeerView]) -> list[PeerView]:
+    return [one for one in replaced if not _has_restarted(one, present.get(one.id, one))]
+
+
+def find_unready_peers(
+    client: ControlClient, replaced: list[PeerView], controllers: list[str], new: Mapping[str, ControllerPackage]
+) -> list[str]:
+    """Report where each controller is ready. Returns the names of peers that need intervention, after saying why."""
+    present = {one.id: one for one in _list_linked(client)}
+    late = _list_unrestarted(replaced, present)
     pending = {one.id for one in late if not (one.id in present and has_build(present[one.id], new))}
     asked = {one.id for one in replaced}
     loaded = [one for one in present.values() if one.id not in pending and (one.id in asked or _is_own_with(one, new))]

@@ -118,7 +118,9 @@ def start_on_mesh(
 def detach_on_mesh(request: JobRequest) -> str | None:
     """Start a job without following it, and return its id. See `_on_mesh`."""
     return _on_mesh(
-        request, lambda client, submit, codec: job_submission.submit_detached(client, submit, codec, request.explain)
+        request,
+        lambda client, submit, codec: job_submission.submit_detached(client, submit, codec, request.explain),
+        needs_peer=True,
     )
 
 
@@ -143,7 +145,9 @@ def attach_on_mesh(
     return job_submission.attach(client, job, _codec(), onlooker, list(only) or None, after=0, brief=brief)
 
 
-def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
+def _on_mesh(
+    request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool = False
+) -> T | None:
     """Send a request to the peer that should lead the job; None if the job must run in this process alone.
 
     That is the first running peer of this device or, within `in_process_peer()`, one started in this process.
@@ -153,7 +157,7 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
         ScriptError: the peer finds errors in the script, or no device has the modules of an activity.
         PeerError: the peer refuses the job, or is gone before it has answered.
     """
-    result = _send_when_installed(request, send)
+    result = _send_when_installed(request, send, needs_peer=needs_peer)
     if result is None:
         missing_modules.require_modules(request.script, (), request.job.name)
     if result is None and request.options.get("queue", NO_OPTIONS).is_scheduled:
@@ -163,7 +167,9 @@ def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec],
     return result
 
 
-def _send_when_installed(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
+def _send_when_installed(
+    request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool
+) -> T | None:
     """Send a request, and repeat it while an installation is under way or the peer may still restart for one."""
     is_explained, outdated_since = False, math.inf
     while True:
@@ -176,7 +182,10 @@ def _send_when_installed(request: JobRequest, send: Callable[[ControlClient, Sub
         except OutdatedPeerError as error:  # the peer may only be closing the previous job
             outdated_since = min(outdated_since, time.monotonic())
             if not SYSTEM.can_exec or time.monotonic() > outdated_since + NOTICED_WITHIN_S:
-                request.explain(f"{error.message.rpartition(': ')[0] or error.message}: {ALONE.format(RESTART)}")
+                change = error.message.rpartition(": ")[0] or error.message
+                if needs_peer:
+                    raise PeerError(change, RESTART) from None
+                request.explain(f"{change}: {ALONE.format(RESTART)}")
                 return None
         time.sleep(_RETRY_S)
 

@@ -3,7 +3,7 @@ over a group."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -14,7 +14,7 @@ from meshwit.files.access_log import TASK_ENTRIES
 from meshwit.files.received_files import DEFERRED_WRITE, PREPARED_RUN
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.exception_messages import exception_message, type_name
-from meshwit.lang.offer import Offer
+from meshwit.lang.offer import Activity, Offer
 from meshwit.lang.runtime.commands import Grouping
 from meshwit.lang.runtime.partial_sums import Total
 from meshwit.lang.runtime.task_unpacking import load_task
@@ -86,20 +86,20 @@ def _load_converting(
 ) -> Task:
     """As `load_task`, but converts the parts of results that have no declared type.
 
-    Within a task, one activity may pass a DataFrame or the like to the next, so those are converted only at its end.
+    One activity may pass a DataFrame or the like to the next, so those are converted only at the end of the task.
     """
-    has_kept = False
+    has_kept, passed_on = False, set(_list_passed_on(packed, offer, is_passed=False))
 
     def converting_function(name: str, form: int) -> Callable[..., Any]:
         function, activity = function_of(name, form), offer.activities[name]
         returns = activity.forms[form].returns
-        is_own = activity.controller.startswith(OWN) and (name != "Python.Call" or context.for_program)
-        if is_own or returns is None or not offer.types[returns].holds_any:
+        is_raw = context.for_program and name == "Python.Call"  # its caller takes any value
+        if is_raw or not _is_foreign(activity) or returns is None or not offer.types[returns].holds_any:
             return function
 
         def call(*values: Any) -> Any:
             nonlocal has_kept
-            conversion = DeepConversion(context.blobs, keeps_containers=True)
+            conversion = DeepConversion(context.blobs, keeps_containers=name in passed_on)
             result = conversion.convert(function(*values))
             has_kept |= conversion.has_kept
             return result
@@ -115,6 +115,35 @@ def _load_converting(
         return DeepConversion(context.blobs).convert(result) if has_kept else result
 
     return run
+
+
+def _is_foreign(activity: Activity) -> bool:
+    """Whether it runs code that meshwit does not ship."""
+    return not activity.controller.startswith(OWN) or activity.name == "Python.Call"
+
+
+def _list_passed_on(packed: list[Any], offer: Offer, *, is_passed: bool) -> Iterator[str]:
+    """The activities of a packed call whose results may reach a foreign one, as a value of no declared type."""
+
+    def takes_any(name: str) -> bool:
+        if (activity := offer.activities.get(name)) is None or not _is_foreign(activity):
+            return False
+        kinds = (offer.types.get(each.type) for form in activity.forms for each in form.parameters)
+        return any(kind is not None and kind.holds_any for kind in kinds)
+
+    match packed:
+        case ["constant", *_]:
+            return
+        case ["invoke", str(name), _, list(parts), _]:
+            yield from [name] if is_passed else ()
+            is_passed = is_passed or takes_any(name)
+        case ["job", _, _, list(parts), _, list(names), _]:
+            is_passed = is_passed or any(map(takes_any, names))
+            yield from names if is_passed else ()
+        case _:
+            parts = [each for each in packed if isinstance(each, list)]
+    for part in parts:
+        yield from _list_passed_on(part, offer, is_passed=is_passed)
 
 
 def _wrap_with_sum(compute: Task, grouping: Grouping, context: Context, codec: Codec) -> Task:

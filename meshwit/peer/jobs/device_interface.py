@@ -77,7 +77,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may carry pickles, and so arbitrary code.
         supply, pool_options, sandbox: see `WorkerService`.
-        package_change: how these controllers' packages changed since loading; empty if unchanged.
+        package_change: see `plugins.packages.ChangeCheck`.
     """
 
     me: PeerId
@@ -100,7 +100,7 @@ class JobDevice(msgspec.Struct, frozen=True):
     pool_options: Mapping[str, Any] | None = None
     sandbox: Sandbox | None = None
     controllers: Mapping[str, str] | None = None
-    package_change: Callable[[Sequence[str]], str] = lambda _: ""
+    package_change: Callable[[Sequence[str], str], str] = lambda *_: ""
     past: HistoryStore | None = None
     store: BlobSource | None = None
     environments_bytes: int = 0

@@ -283,7 +283,7 @@ class JobRequests:
     def _check_packages(self, packages: Collection[str]) -> None:
         """Refuse new work that would run outdated code, or lose its package while it runs."""
         self.engine.install_holds.check(packages)
-        if change := self.engine.device.package_change(list(packages)):
+        if change := self.engine.device.package_change(list(packages), ""):
             self.on_outdated(change)
             raise OutdatedPeerError(change)
 

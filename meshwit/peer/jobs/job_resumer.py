@@ -15,7 +15,6 @@ from typing import Final
 import msgspec
 
 from meshwit.codec import Buffer, CodecError
-from meshwit.events import OTHER_BUILD
 from meshwit.files.blob_store import BlobStore, user_folder
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.check.job_analysis import names_used, nodes_of
@@ -77,8 +76,6 @@ class JobResumer:
                 self._kept[job] = self._replication.term(job), kept
         except CannotLeadError as reason:
             hint = f"resume it on one that can, or end it: meshwit cancel {job}"
-            if OTHER_BUILD in str(reason):
-                hint = f"to keep its results with this code, install it with a higher last number; otherwise {hint}"
             raise PeerError(f"this device cannot resume the job {job}: it {reason}", hint) from None
         except (StoreError, LookupError, CodecError, ScriptProcessError) as reason:
             raise PeerError(str(reason)) from None

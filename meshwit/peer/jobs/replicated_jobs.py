@@ -372,7 +372,7 @@ class ReplicatedJobs:
         return spec.id not in self._upgraded and bool(list_other_builds(self._builds, spec.builds or {}))
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
-        """See `JobResumer.resume`. It accepts other code under a compatible newer version. Raises PeerError."""
+        """See `JobResumer.resume`. It accepts another build, such as one that fixes the job. Raises PeerError."""
         self._upgraded.add(job)
         try:
             await self._resumer.resume(job, again, items)
@@ -422,13 +422,11 @@ class ReplicatedJobs:
 
     def check_leadable(self, spec: JobSpec) -> ir.CompiledScript:
         """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""
-        if why := describe_mismatch(
-            self._software, spec.software or {}, (self._builds, spec.builds or {}), or_newer=True
-        ):
+        if why := describe_mismatch(self._software, spec.software or {}, or_newer=True):
             raise CannotLeadError(why)
         if self.has_other_build(spec):
-            raise CannotLeadError("has newer code than the job began with")
-        if change := self._package_change(list(spec.software or ())):
+            raise CannotLeadError("has another build of a controller than the job began with")
+        if change := self._package_change(list(spec.software or ()), spec.id):
             raise CannotLeadError(f"has changed its software: {change}")
         try:
             script = self._compile(spec)
@@ -505,8 +503,9 @@ class ReplicatedJobs:
             self._leader_service.pause(running)
         at = running.leader.elapsed(self._loop.time())
         running.publish(events.LeaderChanged(at=at, leader=self._name, clock=time.time()))
-        if why := describe_mismatch(self._software, taken.spec.software or {}):
-            text = f"continues the job with a newer, compatible version: it {why}\n"
+        builds = self._builds, taken.spec.builds or {}
+        if why := describe_mismatch(self._software, taken.spec.software or {}, builds):
+            text = f"continues the job, but it {why}. Results that the job already has are kept as they are.\n"
             running.publish(events.Printed(self._name, None, -1, text, stderr=True, at=at))
         if taken.replay.cancelled:
             self._leader_service.cancel(running)

@@ -68,7 +68,7 @@ class StepAdmission:
         functions: packages whose functions tasks may call by name.
         pickles: tasks may bring pickles, which can run any code.
         bytes_of: bytes of a blob that is here. Raises OSError.
-        package_change: how the packages of these controllers changed since they were loaded; empty if they did not.
+        package_change: see `plugins.packages.ChangeCheck`.
         has_sandbox: other people's code runs in the sandbox, and never outside it.
     """
 
@@ -80,7 +80,7 @@ class StepAdmission:
         functions: Sequence[str],
         pickles: bool,
         bytes_of: Callable[[str], Buffer],
-        package_change: Callable[[Sequence[str]], str] = lambda _: "",
+        package_change: Callable[[Sequence[str], str], str] = lambda *_: "",
         *,
         builds: Mapping[str, str] | None = None,
         has_sandbox: bool = False,
@@ -139,7 +139,7 @@ class StepAdmission:
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
         granted = permissions_of(is_self=own, same_owner=same_person)
-        controllers, activity, called = self._controllers(sent.get("task"), granted)
+        controllers, activity, called = self._controllers(sent.get("task"), granted, opened.job)
         runs_code = any(PICKLE in each.requires or RUNS_CODE in each.requires for each in called)
         if (streamed := self._find_streamed(sent["task"])) is not None:
             sent["captured"] = dataclasses.replace(sent["captured"], streamed=streamed)
@@ -199,7 +199,7 @@ class StepAdmission:
         """Build the setup of a borrower's step, whose values only the sandbox decodes. Raises as `make`."""
         if reason := describe_mismatch(self._software, opened.software, (self._builds, opened.builds)):
             raise StepRefusedError(reason)
-        controllers, activity, called = self._controllers(_outline(opened.header), frozenset())
+        controllers, activity, called = self._controllers(_outline(opened.header), frozenset(), opened.job)
         if lacking := task_kinds(called).difference(kinds):
             raise StepRefusedError(f"does not lend for {min(each or 'Python functions' for each in lacking)}")
         fields = {
@@ -231,7 +231,9 @@ class StepAdmission:
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
-    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str, list[Activity]]:
+    def _controllers(
+        self, task: object, granted: frozenset[Permission], job: str
+    ) -> tuple[list[str], str, list[Activity]]:
         """The controllers that a packed task needs, its outermost activity, and all that it calls."""
         offer, owners = self._registry.offer, self._registry.owners
         controllers = {owners["type Int"]: None}
@@ -260,8 +262,8 @@ class StepAdmission:
             controllers[owners[activity.name]] = None
             types |= {*(parameter.type for parameter in signature.parameters), signature.returns or "Object"}
         controllers |= dict.fromkeys(self._registry.list_type_owners(sorted(types)))
-        if reason := self._package_change(list(controllers)):
-            raise StepRefusedError(reason)
+        if reason := self._package_change(list(controllers), job):
+            raise StepRefusedError(f"has changed its software: {reason}")
         called = [offer.activities[name] for name, _ in calls]
         return list(controllers), next(iter(jobs), calls[0][0] if calls else ""), called
 

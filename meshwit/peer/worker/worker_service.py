@@ -92,7 +92,7 @@ class WorkerService:
         functions: packages whose functions tasks may call by name.
         pickles: tasks may carry pickles, which can run arbitrary code.
         bytes_of: reads a local blob. Raises OSError.
-        package_change: how these controllers' packages changed since loading; empty if unchanged.
+        package_change: see `plugins.packages.ChangeCheck`.
         supply: GPUs and named resources.
         pool_options: the arguments of `WorkerPool`, for steps that cannot share `pool`.
         sandbox: for other people's code; None to refuse it, or with `pickles` to run it unconfined.
@@ -113,7 +113,7 @@ class WorkerService:
         pickles: bool = False,
         bytes_of: Callable[[str], Buffer],
         builds: Mapping[str, str] | None = None,
-        package_change: Callable[[Sequence[str]], str] = lambda _: "",
+        package_change: Callable[[Sequence[str], str], str] = lambda *_: "",
         is_own: Callable[[PeerId], bool] = lambda _: False,
         policy: JobPolicy | None = None,
         supply: ResourceSupply = NO_SUPPLY,
