@@ -100,6 +100,8 @@ class FilesMade(Event, frozen=True, tag="files"):
     files: tuple[ItemFile, ...]
 
 
+OTHER_VERSION: Final = ", the job wants "
+"""Part of the reason of a peer whose package has another version."""
 OTHER_BUILD: Final = "has another build of"
 """Begins the reason of a peer whose package has the job's version, but other contents."""
 EXCLUDED_BY: Final = "is excluded by"

@@ -233,6 +233,9 @@ class DeepConversion:
         if self._keeps_containers:
             self.has_kept = True
             return value
+        if not depth and is_pandas(value):
+            advice = "so later activities do not get it as it is: declare a collection, a Map or a Vector"
+            warn("type-changed", f"a pandas {kind.__name__} that was returned as an Object is converted, {advice}")
         return self.convert(_to_builtin(value), depth)
 
     def _convert_record(self, value: Any, depth: int) -> Any:

@@ -75,9 +75,7 @@ def read_contents(
     """The readable files of a distribution whose controllers are in these import packages, in the order of names."""
     paths = dict(_list_recorded(distribution))
     tops = {name.partition("/")[0].partition(".")[0] for name in paths if not _IGNORED.search(name)}
-    if not tops.issuperset(packages) or re.search(
-        r'"editable":\s*true', distribution.read_text("direct_url.json") or ""
-    ):
+    if not tops.issuperset(packages) or _is_editable(distribution):
         declared = (distribution.read_text("top_level.txt") or "").split()
         paths = {name: path for package in {*packages, *declared} for name, path in _list_importable(package)}
     found = []
@@ -117,6 +115,16 @@ def builds_differ(one: str, other: str) -> bool:
     """True if two builds are known to differ. That of a peer up to version 0.1.3 is unknown, and empty."""
     ours, theirs = one.split("-"), other.split("-")
     return bool(one and other) and (ours[0] != theirs[0] or (ours[1:2] == theirs[1:2] and ours != theirs))
+
+
+def find_editable(name: str) -> metadata.Distribution | None:
+    """The distribution of this name, if it is installed and editable."""
+    found = next(iter(metadata.distributions(name=name)), None)
+    return found if found is not None and _is_editable(found) else None
+
+
+def _is_editable(distribution: metadata.Distribution) -> bool:
+    return bool(re.search(r'"editable":\s*true', distribution.read_text("direct_url.json") or ""))
 
 
 def _list_recorded(distribution: metadata.Distribution) -> Iterator[tuple[str, str]]:

@@ -29,8 +29,6 @@ NOTES_MAX: Final = 1000
 RETRIED_MAX: Final = 1000
 LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
-_OTHER_VERSION: Final = ", the job wants "
-"""In the reasons of `protocol.package_versions`."""
 
 
 class JobIncidents:
@@ -210,7 +208,7 @@ class JobIncidents:
             yield f"{one_line(name, 60)} was left out of {step}: it {one_line(reason, 300)}"
         if len(unwanted) > LEFT_OUT_MAX:
             yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json lists them"
-        if any(_OTHER_VERSION in reason for reason in self.left_out.values()):
+        if any(events.OTHER_VERSION in reason for reason in self.left_out.values()):
             yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
         elif any(events.OTHER_BUILD in reason for reason in self.left_out.values()):
             yield "to use all of your devices, put one build on them: meshwit install PACKAGE"

@@ -157,7 +157,7 @@ def test_a_job_waits_for_a_busy_device_to_load_the_new_version(pair, script, tmp
     assert "was installed since this peer started" in second.run("run", script, "--detach").stderr
 
     run = start(first, "run", script, *ON_D1)
-    read_until(run, "d1: restarts for an installation once it is idle")
+    read_until(run, "d1: restarts to load lab 0.2.0 once it is idle")
     second.run_ok("cancel", busy)
     code, out, err = wait_for_exit(run, *pair)
     assert code == 0 and "110]" in out, out + err
@@ -225,6 +225,10 @@ def test_each_run_uses_the_latest_edit_of_an_editable_package(pair, script, tmp_
     module.write_text(module.read_text().replace("def Renamed", "def Factor"))
     refused = first.run("run", script, *ON_D1)
     assert "d1 has another build of lab 0.1.0" in refused.stderr and "meshwit install" in refused.stderr
+
+    (packages / "lab-0.1.0.dist-info/direct_url.json").write_text('{"dir_info": {"editable": true}}')
+    assert "keeps its editable" in first.run("install", wheel(tmp_path, "0.1.0", 3), patience_s=300).stderr
+    assert variables(first.run_ok("run", script, *ON_D1, "--json")) == results(3)
 
     (busy := tmp_path / "busy.wit").write_text("Job:Main() { Pause(600000); }")
     first.run_ok("run", str(busy), "--detach")

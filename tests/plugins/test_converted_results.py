@@ -296,6 +296,13 @@ def test_a_record_is_not_constructed_again(scripts):
     assert (type(share.share), share.share, share.raw) == (float, 50, b"abc")
 
 
+def test_a_frame_without_a_declared_type_is_reported(scripts, caplog):
+    scripts.value("Results.Frame()")
+    assert not caplog.text
+    scripts.value("Results.Grouped()")
+    assert "DataFrame that was returned as an Object" in caplog.text
+
+
 def test_lost_labels_are_reported(scripts, caplog):
     assert scripts.value("Results.Years()") == {"sold": [1, 2]}
     assert "rename_axis" in caplog.text

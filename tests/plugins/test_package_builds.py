@@ -10,6 +10,8 @@ from importlib import metadata
 
 import pytest
 
+from meshwit.model.activity_warnings import collect_warnings
+from meshwit.peer.exec.task_wrappers import with_change_warning
 from meshwit.peer.monitors.install_watch import InstallWatch
 from meshwit.plugins.builds import LARGE_BYTES, builds_differ
 from meshwit.plugins.packages import ChangeCheck, describe_change, installed_packages
@@ -138,6 +140,19 @@ def test_a_job_may_write_to_the_data_of_its_package_but_not_to_its_code(tmp_path
     assert all("table.csv" in check(["lab:Lab"], job) for job in ("", "second", "second"))
     (site / "lab/__init__.py").write_text("FACTOR = 10")
     assert "__init__.py" in check(["lab:Lab"], "first")
+
+
+def test_a_step_warns_once_of_a_file_that_changes_under_it(tmp_path, monkeypatch):
+    monkeypatch.setattr("meshwit.peer.exec.task_wrappers._LOOK_EVERY_S", 0)
+    monkeypatch.setattr("meshwit.peer.exec.task_wrappers._PAUSE_PER_LOOK", 0)
+    site = lay_out(tmp_path / "site", FILES)
+    run = with_change_warning(str, [read(site)])
+    with collect_warnings() as warnings:
+        assert (run(1), warnings) == ("1", [])
+        (site / "lab/table.csv").write_text("edited")
+        assert (run(2), [(each.code, each.location) for each in warnings]) == ("2", [("file-edited", "lab/table.csv")])
+        warnings.clear()
+        assert (run(3), warnings) == ("3", [])
 
 
 def test_distributions_that_share_a_namespace_all_count(tmp_path):

@@ -25,7 +25,8 @@ from meshwit.environments.repacking import write_wheel
 from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.jobs.installation.messages import PackageReport
-from meshwit.plugins.packages import ControllerPackage, package_of
+from meshwit.plugins.builds import find_editable
+from meshwit.plugins.packages import GROUP, ControllerPackage, installed_packages, package_of
 from meshwit.plugins.wheels import (
     InstallError,
     build_wheel,
@@ -61,7 +62,7 @@ def install_package(package: Path, *, wait: bool = False) -> None:
             if not controllers_in(wheel):
                 raise CommandError(f"{package} has no controllers", "see docs/guides/controllers.md")
             if (client := first_peer()) is None:
-                install_wheel(wheel.name, wheel.read_bytes())
+                _install_here(wheel, packages_in(wheel))
                 console.say("installed on this device; no peer is running here, so other devices were not asked")
             else:
                 _install_on_mesh(client, wheel, wait=wait)
@@ -78,9 +79,8 @@ def _install_on_mesh(client: ControlClient, wheel: Path, *, wait: bool) -> None:
     with holding_jobs(client, new, wait=wait) as devices:
         verify_wheel(wheel)  # only now, since it upgrades the dependencies
         lacking = _install_remotely(wheel, [one for one in devices if not one.me])
-        if any(one.me for one in devices):
-            install_wheel(wheel.name, wheel.read_bytes())
-        replaced = [one for one in devices if one.name not in lacking]
+        is_replaced_here = any(one.me for one in devices) and _install_here(wheel, new)
+        replaced = [one for one in devices if one.name not in lacking and (is_replaced_here or not one.me)]
         _await_restarts(client, replaced)
     if wait:  # without the hold, since what keeps a device busy may itself be waiting to start a job
         _await_restarts(client, replaced, awaits_busy=True)
@@ -92,6 +92,21 @@ def _install_on_mesh(client: ControlClient, wheel: Path, *, wait: bool) -> None:
         console.say(f"skipped, since they are not yours: {', '.join(others)}")
     if lacking:
         raise CommandError(f"not ready on {', '.join(map(sanitize_name, lacking))}", code=ExitCode.FAILED)
+
+
+def _install_here(wheel: Path, new: Mapping[str, ControllerPackage]) -> bool:
+    """Install a wheel on this device; False if an editable installation stays, since it has the same contents."""
+    package = next(iter(new.values()))
+    if (editable := find_editable(package.distribution)) is not None:
+        points = editable.entry_points.select(group=GROUP)
+        builds = {name: (each.version, each.build) for name, each in installed_packages(points).items()}
+        is_same = builds == {name: (each.version, each.build) for name, each in new.items()}
+        if is_same and {each.value for each in points} == set(controllers_in(wheel)):
+            console.say("this device keeps its editable installation")
+            return False
+        console.say("this replaces the editable installation here, which differs: to edit, repeat `pip install -e`")
+    install_wheel(wheel.name, wheel.read_bytes())
+    return True
 
 
 def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:

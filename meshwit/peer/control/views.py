@@ -517,7 +517,7 @@ def check_builds(peers: Iterable[PeerView]) -> list[Finding]:
             state="warn",
             what=f"controllers: another build of {package} is on {', '.join(devices)}",
             why="a job that uses it leaves out the devices whose build differs from its own",
-            do="put one build on all devices: meshwit install PACKAGE",
+            do="install the folder or wheel that you want, and wait for busy devices: meshwit install PACKAGE --wait",
         )
         for package, devices in sorted(names.items())
     ]

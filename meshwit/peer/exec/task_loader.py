@@ -32,7 +32,7 @@ from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_threads import THREADS
-from meshwit.peer.exec.task_wrappers import load_wrapped
+from meshwit.peer.exec.task_wrappers import load_wrapped, with_change_warning
 from meshwit.plugins.argument_copies import expect_copies
 from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
@@ -249,6 +249,11 @@ class WorkerEnvironment(Codec):
         """The packages of the loaded controllers that do not ship with meshwit."""
         return {package_of(reference) for reference in self._controllers} - {meshwit.__name__}
 
+    def list_packages(self, references: Iterable[str]) -> list[ControllerPackage]:
+        """The installed packages of these controllers, as the peer found them, without meshwit."""
+        names = {package_of(each) for each in references} - {meshwit.__name__}
+        return [package for name, package in self._packages.items() if name in names]
+
     def tagged(self, tag: str) -> WireType:
         """The type of a wire tag; loads its controller if needed."""
         if tag in self._tags and self._tags[tag] not in self._controllers:
@@ -403,6 +408,7 @@ def load(setup: Mapping[str, Any]) -> Callable[[Any], Any]:
     CallLoading.may_withdraw = _workshop.foreign_files is not None or ViewedCalls.current is not None
     function = THREADS.limit_threads(function, setup.get("cores", 0))
     if calling is None:
+        function = with_change_warning(function, _workshop.list_packages(setup["controllers"]))
         function = _workshop.with_environment(CallerEnvironment(**setup.get("surroundings", {})), function)
         expect_copies(sent["captured"], owner=function)
         return function

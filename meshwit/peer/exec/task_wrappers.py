@@ -3,7 +3,9 @@ over a group."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import math
+import time
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -20,12 +22,17 @@ from meshwit.lang.runtime.partial_sums import Total
 from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.lang.value_conversion import DeepConversion
 from meshwit.lang.value_text import short_text
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
+from meshwit.plugins.packages import ControllerPackage
 from meshwit.plugins.registry import OWN, Registry
 
 Task: TypeAlias = Callable[[Any], Any]
 TOTAL_BYTES_MAX: Final = 4096
 """A larger total is returned as a blob, so that the leader's memory does not grow with the number of groups."""
+_LOOK_EVERY_S: Final = 0.2
+_PAUSE_PER_LOOK: Final = 100
+"""Looking for changed files takes at most a hundredth of a step's time."""
 _TOTAL: Final = "application/x-meshwit-total"
 
 
@@ -144,6 +151,26 @@ def _list_passed_on(packed: list[Any], offer: Offer, *, is_passed: bool) -> Iter
             parts = [each for each in packed if isinstance(each, list)]
     for part in parts:
         yield from _list_passed_on(part, offer, is_passed=is_passed)
+
+
+def with_change_warning(compute: Task, packages: Sequence[ControllerPackage]) -> Task:
+    """Warn once if a file of these packages changes while the step runs. It may be a mere log, so the step goes on."""
+    if not packages:
+        return compute
+    clock = time.monotonic
+    due = clock() + _LOOK_EVERY_S
+
+    def run(item: Any) -> Any:
+        nonlocal due
+        value = compute(item)
+        if (began := clock()) >= due:
+            changed = next((each.name for package in packages for each in package.contents if each.has_changed()), "")
+            due = math.inf if changed else clock() + max(_LOOK_EVERY_S, _PAUSE_PER_LOOK * (clock() - began))
+            if changed:
+                warn("file-edited", "it changed while the job ran, so results may come from either version", changed)
+        return value
+
+    return run
 
 
 def _wrap_with_sum(compute: Task, grouping: Grouping, context: Context, codec: Codec) -> Task:

@@ -13,7 +13,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.package_versions import ControllerVersion
-from meshwit.plugins.packages import RESTART_ADVICE, describe_replacement
+from meshwit.plugins.packages import describe_replacement
 
 NAMED_MAX: Final = 3
 
@@ -35,18 +35,20 @@ def find_awaited_activity(activities: Sequence[Activity], workers: Collection[Wo
     return next((each for each in lacking if not any(peer.has_controller(each.controller) for peer in members)), None)
 
 
+def will_load(worker: WorkerPeer, owner: ControllerVersion) -> bool:
+    """Whether a peer has this version installed, and will restart by itself to load it once it is idle."""
+    is_installed = (worker.controllers or {}).get(owner.reference) == describe_replacement(owner.version)
+    return is_installed and not worker.lender and (worker.capabilities or {}).get("os") != "windows"
+
+
 def restarted_workers(workers: Collection[WorkerPeer], owners: Collection[ControllerVersion]) -> list[WorkerPeer]:
-    """The peers that will restart by themselves to load these versions once they are idle, as they will be then."""
+    """The peers that `will_load` some of these versions, as they will be then."""
     found = []
     for worker in workers:
-        before = worker.controllers or {}
-        loaded = {
-            one.reference: one.version
-            for one in owners
-            if before.get(one.reference) == describe_replacement(one.version)
-        }
-        if loaded and not worker.lender and (worker.capabilities or {}).get("os") != "windows":
-            found.append(msgspec.structs.replace(worker, controllers={**before, **loaded}, builds={}))
+        if loaded := {one.reference: one.version for one in owners if will_load(worker, one)}:
+            found.append(
+                msgspec.structs.replace(worker, controllers={**(worker.controllers or {}), **loaded}, builds={})
+            )
     return found
 
 
@@ -67,7 +69,6 @@ def waiting_reason(
         return f"for a device that has the modules of `{awaited.name}` ({awaited.missing})"
     causes = [f"{each.name}: {each.resting or 'leaves before a task would end'}" for each in able]
     for name, peer in sorted((names.get(peer, peer), peer) for peer in step.away if peer not in step.lenders):
-        why = step.left_out.get(name, "offline") if peer in workers else "offline"
-        causes.append(f"{name}: {'restarts for an installation once it is idle' if RESTART_ADVICE in why else why}")
+        causes.append(f"{name}: {step.left_out.get(name, 'offline') if peer in workers else 'offline'}")
     more = f"; {len(causes) - NAMED_MAX} more" if len(causes) > NAMED_MAX else ""
     return f"for a device that can run it ({'; '.join(causes[:NAMED_MAX])}{more})" if causes else ""

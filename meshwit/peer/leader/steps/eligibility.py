@@ -13,6 +13,7 @@ import msgspec
 
 from meshwit.events import EXCLUDED_BY
 from meshwit.lang.offer import Activity
+from meshwit.peer.leader.steps.awaited_workers import will_load
 from meshwit.peer.leader.steps.step_settings import StepSettings, join_requirements
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.policy.work_kinds import task_kinds, work_kind
@@ -78,22 +79,31 @@ def _ineligibility_reason(
         return f"{EXCLUDED_BY} `{choice}`"
     if worker.lender and (reason := why_not_borrowed(activities, settings, worker.lender.kinds)):
         return reason
-    if worker.controllers is not None:
-        for activity in activities:
-            owner = owners.get(activity.name)
-            if owner is None:
-                continue
-            there = worker.controllers.get(owner.reference)
-            if there is None:
-                return f"has no controller {activity.controller}, or lacks its dependencies"
-            builds = worker.builds, {owner.package: owner.build}
-            if reason := describe_mismatch({owner.package: there}, {owner.package: owner.version}, builds):
-                return reason
+    if reason := _compare_controllers(worker, activities, owners):
+        return reason
     if (offered := worker.offered) is not None and left_to_worker(worker, activities, settings) is None:
         unmet = unmet_conditions(settings.requires, offered)
         is_untrusted = f"lacks {RUNS_CODE}" in unmet and not (worker.own or worker.lender)
         return UNTRUSTED if is_untrusted else " and ".join(unmet)
     return ""
+
+
+def _compare_controllers(
+    worker: WorkerPeer, activities: Sequence[Activity], owners: Mapping[str, ControllerVersion]
+) -> str:
+    """Why a peer's controllers cannot run these activities. Another build is named first: it is rarely intended."""
+    lacking = ""
+    for activity in activities:
+        if worker.controllers is None or (owner := owners.get(activity.name)) is None:
+            continue
+        there, builds = worker.controllers.get(owner.reference), (worker.builds, {owner.package: owner.build})
+        if there is None:
+            lacking = lacking or f"has no controller {activity.controller}, or lacks its dependencies"
+        elif will_load(worker, owner):
+            return f"restarts to load {owner.package} {owner.version} once it is idle"
+        elif reason := describe_mismatch({owner.package: there}, {owner.package: owner.version}, builds):
+            return reason
+    return lacking
 
 
 def _find_excluding_choice(worker: WorkerPeer, requires: Requirement) -> Requirement | None:

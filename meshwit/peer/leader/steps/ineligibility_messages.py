@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from meshwit.events import OTHER_BUILD
+from meshwit.events import OTHER_BUILD, OTHER_VERSION
 from meshwit.lang.offer import Activity
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.capable_peers import split_by_capability
@@ -32,9 +32,11 @@ def explain_no_worker(
         left_out: the reason for each peer, by name, as `eligible_workers` gave it.
     """
     devices = [{each.id for each in workers if _can_run(each, activity)} for activity in activities]
+    outdated = {name: why for name, why in left_out.items() if OTHER_BUILD in why or OTHER_VERSION in why}
     if workers and len(activities) > 1 and not set.intersection(*devices):
         if all(devices):
-            return _explain_conflict(workers, activities, devices)
+            cause = _list_reasons(outdated) or "A job that starts now schedules them separately"
+            return f"{_explain_conflict(workers, activities, devices)}. {cause}"
         culprit = activities[devices.index(set())]
         of_others = [
             each for each in _split(join_requirements(activities)) if each not in _split(join_requirements([culprit]))
@@ -45,10 +47,13 @@ def explain_no_worker(
     message = explain_unmet_requirements(activities, requirement, peers)
     if message:
         return message
-    named = _name_work(activities)
+    return f"no peer can run {_name_work(activities)}: {_list_reasons(left_out) or 'there is no peer'}"
+
+
+def _list_reasons(left_out: Mapping[str, str]) -> str:
     reasons = "; ".join(f"{name} {reason}" for name, reason in list(left_out.items())[:PEERS_NAMED_MAX])
-    advice = ". To put one build on your devices: meshwit install PACKAGE" if OTHER_BUILD in reasons else ""
-    return f"no peer can run {named}: {reasons or 'there is no peer'}{advice}"
+    is_outdated = OTHER_BUILD in reasons or OTHER_VERSION in reasons
+    return f"{reasons}. To put one build on your devices: meshwit install PACKAGE" if is_outdated else reasons
 
 
 def _split(requirement: Requirement) -> Sequence[Requirement]:
@@ -72,7 +77,7 @@ def _explain_conflict(
             names = [_sanitize_text(each.name, _NAME_CHARS_MAX) for each in workers if each.id in able]
             places[activity.name] = ", ".join(names[:PEERS_NAMED_MAX])
     listed = "; ".join(f"`{name}` runs on {names}" for name, names in places.items())
-    return f"no single peer can run all calls of this step: {listed}. A job that starts now schedules them separately"
+    return f"no single peer can run all calls of this step: {listed}"
 
 
 def explain_refusals(activities: Sequence[Activity], refusals: Mapping[str, str]) -> str:
