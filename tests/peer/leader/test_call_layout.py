@@ -229,3 +229,16 @@ def test_conflict_after_the_start_names_each_call():
     script = lay_out("Grid.ForEach(i in [1]) => Lab.Solve(Lab.Train(i));", LAPTOP, SERVER, WORKSTATION)
     message = lead(script, LAPTOP, SERVER)[0].failure.message
     assert "`Lab.Solve` runs on laptop" in message and "`Lab.Train` runs on server" in message
+
+
+def test_a_step_that_lacks_a_device_because_of_its_version_says_so():
+    outdated = msgspec.structs.replace(LAPTOP, id=PeerId("desk"), name="desk", home=False)
+    outdated = msgspec.structs.replace(
+        outdated, controllers=LAPTOP.controllers | {OWNERS["Lab.Outside"].reference: "2"}
+    )
+    home = msgspec.structs.replace(SERVER, home=True)
+    leader, _ = lead(
+        lay_out("Return(Grid.ForEach(i in [1]) => Net.Infer(Lab.Outside(i)));", home, outdated), home, outdated
+    )
+    assert "desk has test_call_layout 2, the job wants 1" in leader.failure.message
+    assert "meshwit install" in leader.failure.message
