@@ -46,6 +46,7 @@ _BASES: Final[dict[type, Callable[[Any], object]]] = {
     datetime.timedelta: lambda value: datetime.timedelta(value.days, value.seconds, value.microseconds),
 }
 """For each class, the function that turns its instances and those of its subclasses into script values."""
+_NUMPY_NUMBERS: Final = frozenset(("float64", "float32", "int64", "int32"))
 _GAPS: Final = frozenset(("NaTType", "NAType", "MaskedConstant"))
 _UNCHANGED: Final = SCALAR_TYPES | {bytes, memoryview, uuid.UUID, Blob}
 
@@ -64,7 +65,11 @@ def is_instance(value: object, name: str) -> bool:
 def convert_scalar(value: Any) -> Any:
     """Return the script value for a number, string, date or the like; any other value unchanged."""
     kind = type(value)
-    if kind in _UNCHANGED or kind is list or kind is dict or kind is tuple or find_wire_type(kind) is not None:
+    if kind in _UNCHANGED or kind is list or kind is dict or kind is tuple:
+        return value
+    if kind.__name__ in _NUMPY_NUMBERS and kind.__module__ == "numpy":  # the usual case, in a tenth of the time
+        return value.item()
+    if find_wire_type(kind) is not None:
         return value
     if is_instance(value, "numpy.generic") or (is_instance(value, "numpy.ndarray") and not value.ndim):
         return _convert_numpy_scalar(value)

@@ -122,7 +122,8 @@ class Registry:
             result = kind.adopt(result, None)
             return DeepConversion(None).convert(result) if kind.holds_any else result
 
-        call.warns = at is not None  # type: ignore[attr-defined]  # see `lang.runtime.run_warnings`
+        # See `lang.runtime.run_warnings`. The checker evaluates a type's constructor only if it cannot warn.
+        call.warns = at is not None or f"type {name}" not in self.owners  # type: ignore[attr-defined]
         return call
 
     def _add_collection(self, element: ScriptType, activities: list[Activity]) -> None:

@@ -229,6 +229,10 @@ class Results(Controller):
     def Precise(self) -> DateTime:
         return pd.Timestamp(NOON) + pd.Timedelta(1, "ns")
 
+    @activity(inline=True)
+    def PreciseInline(self) -> DateTime:
+        return self.Precise()
+
 
 def declare(make, type):
     def returning() -> Annotated[Any, Script(type)]:
@@ -308,6 +312,7 @@ def test_lost_labels_are_reported(scripts, caplog):
     assert "rename_axis" in caplog.text
 
 
-def test_lost_nanoseconds_are_reported(scripts, caplog):
-    assert scripts.value("Results.Precise()") == NOON
+@pytest.mark.parametrize("name", ["Precise", "PreciseInline"])
+def test_lost_nanoseconds_are_reported(scripts, caplog, name):
+    assert scripts.value(f"Results.{name}()") == NOON
     assert "nanoseconds" in caplog.text

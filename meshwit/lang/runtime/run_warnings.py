@@ -24,7 +24,7 @@ _MESSAGES_MAX: Final = 3
 
 
 def can_warn(function: object) -> bool:
-    """True for the function of an inline or light activity that takes a `Context`."""
+    """True for the function of an inline or light activity that takes a `Context`, or whose result is converted."""
     return getattr(function, "warns", False)
 
 
