@@ -23,6 +23,8 @@ from meshwit.plugins.packages import installed_packages, package_of
 from meshwit.plugins.registry import OWN, Registry, load_controller
 
 GROUP = package_index.GROUP
+ADVICE_START = ". Install `"
+"""Separates the cause of a fault from the advice on a missing library."""
 BUILT_IN = {
     "variables": "meshwit.plugins.variables:Variables",
     "special": "meshwit.plugins.special:Special",
@@ -118,6 +120,6 @@ def _advise_on_import(reference: str, reason: BaseException) -> str:
     if not module or module == package_of(reference) or is_installed(module):
         return ""
     return (
-        f". Install `{module}` here. Or, so that only the devices that run the activities need it, import it inside "
-        "them and list it in the controller's `modules`"
+        f"{ADVICE_START}{module}` here. Or, so that only the devices that run the activities need it, import it "
+        "inside them and list it in the controller's `modules`"
     )

@@ -23,6 +23,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 
 from meshwit.environments.installer import find_uv
 from meshwit.lazy import is_installed
+from meshwit.plugins.discovery import ADVICE_START
 from meshwit.plugins.packages import GROUP, ControllerPackage, installed_packages
 from meshwit.version import __version__
 
@@ -111,7 +112,9 @@ def verify_wheel(wheel: Path) -> None:
         ended = subprocess.run(command, capture_output=True, text=True)
     fault = _tail(ended.stderr) if ended.returncode else ended.stdout.rpartition("\0")[2]
     if fault:
-        raise InstallError(f"its controller does not work: {fault} (the package consists of {', '.join(files)})")
+        cause, *advice = fault.partition(ADVICE_START)
+        contents = f"the package consists of {', '.join(files)}"
+        raise InstallError(f"its controller does not work: {cause} ({contents}){''.join(advice)}")
 
 
 def _install_dependencies(lines: list[str], *options: str) -> None:
