@@ -12,7 +12,7 @@ from __future__ import annotations
 import mmap
 import weakref
 from functools import cache
-from typing import TYPE_CHECKING, Any, BinaryIO, Final
+from typing import IO, TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.pycall.pickling.array_buffers import VIEWED_BYTES_MIN, locate_buffer
@@ -34,7 +34,7 @@ _PAGES_PER_FAULT: Final = 256
 class _Mapping:
     """A copy-on-write mapping of a file."""
 
-    def __init__(self, file: BinaryIO, size: int) -> None:
+    def __init__(self, file: IO[bytes], size: int) -> None:
         self.memory = mmap.mmap(file.fileno(), size, access=mmap.ACCESS_COPY, **SYSTEM.file_mapping_options)
         self._faults_at_start = self._faults_when_clean = SYSTEM.count_page_faults()
 
@@ -52,7 +52,7 @@ class _Mapping:
 class _Source:
     """A file that holds the bytes of an array from `offset` on."""
 
-    def __init__(self, file: BinaryIO, offset: int, order: Any) -> None:
+    def __init__(self, file: IO[bytes], offset: int, order: Any) -> None:
         self._file = file
         self._offset = offset
         self._order = order
