@@ -88,7 +88,9 @@ def test_cancelled_multilayer_render_is_downloadable(desk, tmp_path):
         return red > 150 > max(green, blue)
 
     wait_for(shows_red, "the preview")
-    assert label.bounding_box()["y"] >= image.bounding_box()["y"] + image.bounding_box()["height"] - 1
+    # The page may still be scrolling, so both are measured at one moment.
+    gap = "(label, image) => label.getBoundingClientRect().top - image.getBoundingClientRect().bottom"
+    assert label.evaluate(gap, image.element_handle()) >= -1
     take_screenshots(page, tmp_path / "job")
 
 
