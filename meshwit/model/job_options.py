@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -82,7 +82,8 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         device: id of the peer that it was submitted on.
         submitted_at: seconds since 1970; 0 if unknown.
-        guest: name of a guest without a device, for whom that peer submitted it.
+        guest: name of the shared link through which it was submitted. It then counts as another person's code.
+        full_access: that link has full access, so the job may use its folder, and the share of the device's owner.
         interactive: it is a Python caller's calls, which run beside the owner's first job instead of queueing.
         name: of the job in its script, or of the program.
         part_of: for the later streams of a program, the id under which all of them are listed.
@@ -98,3 +99,21 @@ class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     name: str = ""
     part_of: str = ""
     kind: str = ""
+    full_access: bool = False
+
+
+class LinkedJob(Protocol):
+    """A record that says which shared link started a job, as a `JobTicket` does."""
+
+    @property
+    def guest(self) -> str:
+        """The name of the link; empty if none started it."""
+
+    @property
+    def full_access(self) -> bool:
+        """Whether the link has full access."""
+
+
+def limited_guest(job: LinkedJob) -> str:
+    """The name of the guest whose share and limits apply to a job; empty if those of the device's owner do."""
+    return "" if job.full_access else job.guest

@@ -39,13 +39,15 @@ export function devicesView(redraw, shared) {
         'div.heading',
         { key: 'heading' },
         h('h1', null, formatCount(online.length, 'device')),
-        h(
-          'p.actions',
-          null,
-          button('Add my device', invite(true), { redraw, owns: true }),
-          button('Invite someone', invite(false), { redraw, owns: true }),
-          isOwner() ? links.opener() : null,
-        ),
+        isOwner()
+          ? h(
+              'p.actions',
+              null,
+              button('Add my device', invite(true), { redraw }),
+              button('Invite someone', invite(false), { redraw }),
+              links.opener(),
+            )
+          : null,
       ),
       links.draw(),
       invitation
@@ -145,19 +147,19 @@ export function devicesView(redraw, shared) {
       { key: request.id },
       h('p', null, h('b', null, request.name), ' wants to join. Does it show these words?'),
       h('p.code', null, request.words),
-      h(
-        'p.actions',
-        null,
-        button('Yes, it is mine', () => callApi('approve', { name: request.id, mine: true }), {
-          redraw,
-          kind: 'strong',
-          owns: true,
-        }),
-        button('Yes, it is someone else’s', () => callApi('approve', { name: request.id, role: 'member' }), {
-          redraw,
-          owns: true,
-        }),
-      ),
+      isOwner()
+        ? h(
+            'p.actions',
+            null,
+            button('Yes, it is mine', () => callApi('approve', { name: request.id, mine: true }), {
+              redraw,
+              kind: 'strong',
+            }),
+            button('Yes, it is someone else’s', () => callApi('approve', { name: request.id, role: 'member' }), {
+              redraw,
+            }),
+          )
+        : h('p.quiet', null, 'A shared link cannot admit devices. On a device of the mesh, run: meshwit approve'),
     );
 
   const noticeBox = (notice) =>

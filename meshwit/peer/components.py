@@ -212,6 +212,8 @@ class PeerComponents:
             self._admitted_as_own,
             lambda: self.policy.table.assigned,
         )
+        self.admissions.on_admitted = lambda admitted: self.people.tokens.record(admitted, time.time())
+        self.admissions.list_revoked_tokens = self.people.tokens.list_revoked
         self.benchmark_service = BenchmarkService(self.contact.publish, self.when, lambda: own.profile.capabilities)
         self._dialer = MemberDialer(links, self.contact.reachable)
         self._leader_lookup = LeaderLookup(

@@ -336,6 +336,7 @@ class JobEngine:
         safety: Safety = Safety(),  # noqa: B008 - frozen
         queue: JobOptions = NO_OPTIONS,
         guest: str = "",
+        full_access: bool = False,
         environment: CallerEnvironment | None = None,
     ) -> RunningJob:
         """Lead a new job. If this peer stores jobs, the job outlives it as set by `safety`.
@@ -361,6 +362,7 @@ class JobEngine:
                 safety=safety,
                 queue=queue,
                 guest=guest,
+                full_access=full_access,
                 prepare=prepare,
             )
         defaults = with_job_needs(

@@ -390,8 +390,8 @@ class MeshPeer:
     async def expel(self, name: str) -> str:
         """Expel a member from the mesh for good."""
         target = self._find_peer(name)
-        await self.parts.people.expel([PeerId(target.id)])
-        return f"{target.name} is expelled: no peer of the mesh talks to it any more"
+        tokens = await self.parts.people.expel([PeerId(target.id)])
+        return f"{target.name} is expelled: no peer of the mesh talks to it any more{tokens}"
 
     async def forget(self, name: str) -> str:
         """Drop a peer that is gone from the lists of all members."""

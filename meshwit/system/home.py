@@ -29,6 +29,8 @@ JOBS_FILE: Final = "jobs.sqlite"
 """These are in a profile's folder while its peer is in a mesh. Files whose names begin with JOBS_FILE belong to it."""
 PROMISED_FOLDER: Final = "results"
 """Folder beside it for the files that its jobs refer to."""
+SHARES_FILE: Final = "shares.json"
+"""A profile's shared dashboard links, which end with its membership."""
 
 
 def default_folder() -> Path:

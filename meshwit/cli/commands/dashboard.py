@@ -35,7 +35,11 @@ _ACCESS_LEVELS: Final[dict[str, May]] = {
     "look": "look",
     "steer": "steer",
 }
-_MAY: Final = {"look": "can view", "steer": "can submit, view and manage their own jobs", "all": "has full access"}
+_MAY: Final = {
+    "look": "can view",
+    "steer": "can submit, view and manage their own jobs",
+    "all": "can manage all jobs and devices",
+}
 _WARNING: Final = """\
 Whoever has this link can use it, in the networks that this device is in, until you revoke it.
 The browser warns once that it does not know this device: choose "advanced", then "continue". The certificate that it
@@ -51,9 +55,15 @@ def dashboard(
     ] = "",
     share: Annotated[str, Option(metavar="NAME", help="Create a link for someone to open on another device.")] = "",
     may: Annotated[
-        str, Option(metavar="WHAT", help="With --share: view; submit, to also run their own jobs; or all.")
+        str,
+        Option(
+            metavar="WHAT",
+            help="With --share: view; submit, to also run their own jobs; or all, to also manage the mesh.",
+        ),
     ] = "view",
-    unshare: Annotated[str, Option(metavar="NAME", help="Revoke someone's link, and cancel that guest's jobs.")] = "",
+    unshare: Annotated[
+        str, Option(metavar="NAME", help="Revoke someone's link, and cancel the jobs started with it.")
+    ] = "",
     shares: Annotated[bool, Option("--shares", help="List who has a link.")] = False,
     as_json: AsJson = False,
     on: On = "",

@@ -24,6 +24,7 @@ from meshwit.client.clusters.scaling import CONNECTED, QUEUED_S_MAX, Scaling
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.events import FOR_CLUSTER
 from meshwit.model.display_text import one_line
+from meshwit.model.job_options import limited_guest
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
@@ -85,7 +86,9 @@ class Supervisor:
         self._poll(online)
         own = {each.id for each in client.peers() if each.own or each.me}
         jobs = [
-            job for job in client.queue().jobs if job.state == "running" and job.submitter_id in own and not job.guest
+            job
+            for job in client.queue().jobs
+            if job.state == "running" and job.submitter_id in own and not limited_guest(job)
         ]
         dependent = {each.id for each in jobs if each.waiting.startswith(FOR_CLUSTER)}
         tasks = {

@@ -54,6 +54,7 @@ KINDS: Final = frozenset(
         "delivered",
         "drain",
         "failures",
+        "admission",
     )
 )
 """The kinds with a limit of their own. Those of later releases are relayed too, and share one."""

@@ -184,7 +184,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
         keep_s: seconds for which the outcome is kept after the end.
         standbys: number of standbys, which can take the job over.
         unchecked: see `job_messages.Submit`, as for `surroundings` and `late_delivery`.
-        guest: name of the guest without a device who owns the job; empty for the owner of this device.
+        guest, full_access: see `JobTicket`.
     """
 
     text: str
@@ -202,6 +202,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     delivery: DeliveryTerms | None = None
     late_delivery: ScriptDetails | None = None
     guest: str = ""
+    full_access: bool = False
 
 
 class JobRun(Protocol):

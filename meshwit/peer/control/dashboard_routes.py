@@ -19,6 +19,7 @@ from starlette.routing import BaseRoute, Route
 import meshwit
 from meshwit.peer.control.access import CODE_S, PAGE, Access
 from meshwit.peer.control.api import JobsApi, PeerError
+from meshwit.peer.control.browser.grants import EVERY_LINK
 from meshwit.peer.control.json_routes import error_response, get_route, post_route
 from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.peer.control.shared_page import SharedPage
@@ -119,7 +120,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         Route(PAGE, _page_file, methods=["GET"]),
         Route(f"{PAGE}{{name}}", _page_file, methods=["GET"]),
         post_route("page", _Page, dashboard, lambda asked: dashboard(asked.behind)),
-        post_route("tickets", _Addresses, tickets, lambda asked: tickets(asked.addresses)),
+        post_route("tickets", _Addresses, tickets, lambda asked: tickets(asked.addresses), EVERY_LINK),
         post_route("share", _Share, SharedPage.share, lambda asked: shared.share(asked.name, asked.may, asked.picture)),
         post_route("unshare", _Unshare, SharedPage.unshare, lambda asked: shared.unshare(asked.name)),
         get_route("shares", SharedPage.shares, lambda: shared.shares()),
@@ -170,4 +171,4 @@ def file_route(jobs: JobsApi) -> DescribedRoute:
         return FileResponse(path, headers=_FILE_HEADERS, media_type=kind, filename=name, content_disposition_type=shown)
 
     queries = {"size": "integer", "type": "string", "name": "string", "save": "boolean", "preview": "boolean"}
-    return DescribedRoute("/v1/files/{hash}", endpoint, "GET", None, JobsApi.file, queries)
+    return DescribedRoute("/v1/files/{hash}", endpoint, "GET", None, JobsApi.file, queries, grant=EVERY_LINK)

@@ -16,8 +16,8 @@ import msgspec
 from meshwit.files.atomic_write import write_private
 from meshwit.peer.control.views import May
 from meshwit.system.file_replacement import read_start
+from meshwit.system.home import SHARES_FILE
 
-FILE_NAME: Final = "shares.json"
 FILE_BYTES_MAX: Final = 1 << 20
 SHARES_MAX: Final = 100
 JOBS_MAX: Final = 1_000
@@ -53,7 +53,7 @@ class Shares:
     """
 
     def __init__(self, folder: Path) -> None:
-        self._path = folder / FILE_NAME
+        self._path = folder / SHARES_FILE
         try:
             stored = msgspec.json.decode(read_start(self._path, FILE_BYTES_MAX), type=_Stored)
         except (OSError, ValueError):

@@ -91,12 +91,17 @@ class JobOutbox:
 
 
 async def job_events(
-    jobs: JobsApi, job: str, after: int | None, search: str, waiting_bytes_max: int
+    jobs: JobsApi,
+    job: str,
+    after: int | None,
+    search: str,
+    waiting_bytes_max: int,
+    hidden: tuple[type[JobEvent], ...] = (),
 ) -> AsyncIterator[JobEvent]:
     """A job's events after an event number; by default all that its leader retains.
 
-    Worker process events are omitted, being meaningful only on the leader's device. `search` keeps only the failures
-    and output lines containing those words.
+    Worker process events are omitted, being meaningful only on the leader's device, and so are the `hidden` types.
+    `search` keeps only the failures and output lines containing those words.
 
     Raises:
         PeerError: there is no such job.
@@ -107,7 +112,7 @@ async def job_events(
 
     def put(event: JobEvent) -> None:
         found = filter_output(event, words) if words else event
-        if found is not None and not isinstance(found, LanesChanged):
+        if found is not None and not isinstance(found, (LanesChanged, *hidden)):
             outbox.put(found)
 
     run = await jobs.attach(job, put, after or 0)

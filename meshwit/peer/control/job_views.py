@@ -27,7 +27,7 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
         folder: an absolute path; activities may read and write there. Empty for none.
         files: parameters may name files of this device.
         upload: if given, file parameters name its files instead, by paths or patterns.
-        queue, guest: see `Submission`.
+        queue, guest, full_access: see `Submission`.
     """
 
     text: str
@@ -39,6 +39,7 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
     upload: str = ""
     queue: JobOptions = NO_OPTIONS
     guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    full_access: bool = False
 
 
 class ParameterView(msgspec.Struct, frozen=True):

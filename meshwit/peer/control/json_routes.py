@@ -13,6 +13,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp
 
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.browser.grants import OWNER_ONLY, Grant, find_visitor
 from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.peer.control.request_guard import RequestRefused, Scope, error_body, send_error
 from meshwit.peer.protocol.event_encoding import json_printable
@@ -21,66 +22,69 @@ _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)
 
 ROOT: Final = "/v1/"
+_JOB: Final = ROOT + "jobs/{job}/"
 VERSION_HINT: Final = "see the documentation of this version of meshwit"
 
 
-def get_route(name: str, action: Callable[..., Any], call: Callable[[], Any]) -> DescribedRoute:
+def get_route(
+    name: str, action: Callable[..., Any], call: Callable[[], Any], grant: Grant = OWNER_ONLY
+) -> DescribedRoute:
     """A GET route on the peer. `action` is the handler, used for its description."""
-
-    async def endpoint(request: Request) -> Response:
-        return await _json_response(call)
-
-    return DescribedRoute(f"{ROOT}{name}", endpoint, "GET", None, action)
+    return _json_route(f"{ROOT}{name}", None, action, lambda _request, _asked: call(), grant)
 
 
 def post_route(
-    name: str, form: type[A], action: Callable[..., Any], call: Callable[[A], Any], *, root: str = ROOT
+    name: str,
+    form: type[A],
+    action: Callable[..., Any],
+    call: Callable[[A], Any],
+    grant: Grant = OWNER_ONLY,
+    *,
+    root: str = ROOT,
 ) -> DescribedRoute:
     """A POST route on the peer; `form` is the body type."""
-    return _route_with_body(name, form, action, lambda _request, asked: call(asked), root)
+    return _json_route(f"{root}{name}", form, action, lambda _request, asked: call(asked), grant)
 
 
-def job_get_route(name: str, action: Callable[..., Any], call: Callable[[str], Any]) -> DescribedRoute:
+def job_get_route(
+    name: str, action: Callable[..., Any], call: Callable[[str], Any], grant: Grant = OWNER_ONLY
+) -> DescribedRoute:
     """A GET route on one job, by id."""
-
-    async def endpoint(request: Request) -> Response:
-        return await _json_response(lambda: call(request.path_params["job"]))
-
-    return DescribedRoute(f"{ROOT}jobs/{{job}}/{name}", endpoint, "GET", None, action)
+    return _json_route(f"{_JOB}{name}", None, action, lambda request, _asked: call(request.path_params["job"]), grant)
 
 
-def job_route(name: str, form: type[A], action: Callable[..., Any], call: Callable[[str, A], Any]) -> DescribedRoute:
+def job_route(
+    name: str, form: type[A], action: Callable[..., Any], call: Callable[[str, A], Any], grant: Grant = OWNER_ONLY
+) -> DescribedRoute:
     """An action route on one job, by id."""
-    return _route_with_body(
-        f"jobs/{{job}}/{name}", form, action, lambda request, asked: call(request.path_params["job"], asked)
+    return _json_route(
+        f"{_JOB}{name}", form, action, lambda request, asked: call(request.path_params["job"], asked), grant
     )
 
 
-def _route_with_body(
-    name: str, form: type[A], action: Callable[..., Any], call: Callable[[Request, A], Any], root: str = ROOT
+def _json_route(
+    path: str, form: type[A] | None, action: Callable[..., Any], call: Callable[[Request, Any], Any], grant: Grant
 ) -> DescribedRoute:
     async def endpoint(request: Request) -> Response:
         try:
-            asked = msgspec.json.decode(await request.body() or b"{}", type=form)
+            asked = None if form is None else msgspec.json.decode(await request.body() or b"{}", type=form)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return error_response(400, f"the body does not fit {root}{name}: {error}")
-        return await _json_response(lambda: call(request, asked))
+            return error_response(400, f"the body does not fit {path}: {error}")
+        visitor = find_visitor(request.scope)
+        try:
+            answer = call(request, asked if visitor is None else grant.restrict(visitor, asked))
+            if isinstance(answer, Awaitable):
+                answer = await answer
+            return _json(200, json_printable(answer if visitor is None else grant.respond(visitor, answer)))
+        except RequestRefused as refused:
+            return error_response(refused.status, refused.message, refused.hint)
+        except PeerError as error:
+            return error_response(409, error.message, error.hint)
+        except Exception as bug:
+            _log.exception("the control API failed")
+            return error_response(500, f"bug in meshwit: {type(bug).__name__}: {bug}")
 
-    return DescribedRoute(f"{root}{name}", endpoint, "POST", form, action)
-
-
-async def _json_response(call: Callable[[], Any]) -> Response:
-    """The peer's result or error as a JSON response."""
-    try:
-        answer = call()
-        if isinstance(answer, Awaitable):
-            answer = await answer
-        return _json(200, json_printable(answer))
-    except PeerError as error:
-        return error_response(409, error.message, error.hint)
-    except Exception as bug:
-        _log.exception("the control API failed")
-        return error_response(500, f"bug in meshwit: {type(bug).__name__}: {bug}")
+    return DescribedRoute(path, endpoint, "GET" if form is None else "POST", form, action, grant=grant)
 
 
 async def no_route(request: Request, error: Exception) -> Response:

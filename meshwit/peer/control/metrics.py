@@ -10,6 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from meshwit.peer.control.api import JobsApi, PeerApi
+from meshwit.peer.control.browser.grants import OBSERVING
 from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.peer.control.views import UNFINISHED, JobView, PeerView, UsageQuery, UsageRow
 
@@ -31,7 +32,7 @@ def metrics_route(api: PeerApi, jobs: JobsApi | None, usage: ReadUsage | None = 
         headers = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
         return Response((await metrics()).encode(errors="replace"), 200, headers, CONTENT_TYPE)
 
-    route = DescribedRoute("/v1/metrics", endpoint, "GET", None, metrics)
+    route = DescribedRoute("/v1/metrics", endpoint, "GET", None, metrics, grant=OBSERVING)
     route.content_type = CONTENT_TYPE
     return route
 

@@ -14,6 +14,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from meshwit.peer.control.browser.grants import EVERY_LINK, OWNER_ONLY, Grant
 from meshwit.version import __version__
 
 PATH: Final = "/v1/openapi.json"
@@ -39,12 +40,13 @@ _ERROR: Final = {
 
 
 class DescribedRoute(Route):
-    """A route with OpenAPI metadata.
+    """A route with OpenAPI metadata and the rights to it.
 
     Args:
         form: the body type; None without a body, and `bytes` for a file.
         action: the handler, which supplies the description and response type; a path means a file.
         queries: the JSON type of each query parameter.
+        grant: the shared links that may use it.
 
     Attributes:
         content_type: of the response.
@@ -60,15 +62,18 @@ class DescribedRoute(Route):
         form: type[Any] | None,
         action: Callable[..., Any],
         queries: Mapping[str, str] = {},
+        *,
+        grant: Grant = OWNER_ONLY,
     ) -> None:
         super().__init__(path, endpoint, methods=[method])
+        self.grant = grant
         self.queries = queries
         self.method = method
         self.form = form
         self.action = action
 
 
-def description_route(routes: Iterable[DescribedRoute]) -> Route:
+def description_route(routes: Iterable[DescribedRoute]) -> DescribedRoute:
     """The route serving the description of the others, built on first request."""
     others = list(routes)
     document = cache(lambda: msgspec.json.encode(describe_routes(others)))
@@ -76,7 +81,7 @@ def description_route(routes: Iterable[DescribedRoute]) -> Route:
     async def endpoint(_: Request) -> Response:
         return Response(document(), 200, {"cache-control": "no-store"}, "application/json")
 
-    return Route(PATH, endpoint, methods=["GET"])
+    return DescribedRoute(PATH, endpoint, "GET", None, endpoint, grant=EVERY_LINK)
 
 
 def describe_routes(routes: Iterable[DescribedRoute]) -> dict[str, Any]:

@@ -23,6 +23,9 @@ from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.access import Access
 from meshwit.peer.control.api import InviteKind, JobsApi, PeerApi
+from meshwit.peer.control.browser.grants import EVERY_LINK, MANAGING, OBSERVING, SUBMITTING, Grant, find_visitor
+from meshwit.peer.control.browser.link_jobs import PLANNING_SCRIPT, STARTING_SCRIPT
+from meshwit.peer.control.browser.link_views import SHOWING_JOBS, SHOWING_MESH, list_hidden_events
 from meshwit.peer.control.browser.result_archive import archive_routes
 from meshwit.peer.control.browser.saved_sessions import RememberedBrowsers
 from meshwit.peer.control.dashboard_routes import file_route, page_routes
@@ -244,12 +247,13 @@ class ControlServer:
         path: str,
         action: Callable[..., Any],
         subscribe: Callable[[Request, int | None], Awaitable[AsyncIterator[Any]]],
+        grant: Grant,
         queries: dict[str, str] = QUERIES,
     ) -> DescribedRoute:
         limits = self.limits
         stream = EventStream(subscribe, limits.queue_max, limits.beat_s, limits.send_timeout_s, self._cut_connection)
         self._streams.append(stream)
-        return DescribedRoute(f"/v1/{path}", _StreamEndpoint(stream), "GET", None, action, queries)
+        return DescribedRoute(f"/v1/{path}", _StreamEndpoint(stream), "GET", None, action, queries, grant=grant)
 
     def _application(self, access: Access, shared: SharedPage) -> Starlette:
         api = self.api
@@ -258,9 +262,9 @@ class ControlServer:
             return api.subscribe(after)
 
         routes: list[BaseRoute] = [
-            get_route("mesh", PeerApi.mesh, lambda: api.mesh()),
-            get_route("peers", PeerApi.peers, lambda: api.peers()),
-            get_route("doctor", PeerApi.doctor, lambda: api.doctor()),
+            get_route("mesh", PeerApi.mesh, lambda: api.mesh(), SHOWING_MESH),
+            get_route("peers", PeerApi.peers, lambda: api.peers(), EVERY_LINK),
+            get_route("doctor", PeerApi.doctor, lambda: api.doctor(), OBSERVING),
             post_route(
                 "invite",
                 _Invite,
@@ -273,16 +277,18 @@ class ControlServer:
                 "approve", _Approve, PeerApi.approve, lambda asked: api.approve(asked.name, asked.mine, role=asked.role)
             ),
             post_route("mine", _Mine, PeerApi.mine, lambda asked: api.mine(asked.name, asked.end)),
-            post_route("expel", _Name, PeerApi.expel, lambda asked: api.expel(asked.name)),
-            post_route("forget", _Name, PeerApi.forget, lambda asked: api.forget(asked.name)),
+            post_route("expel", _Name, PeerApi.expel, lambda asked: api.expel(asked.name), MANAGING),
+            post_route("forget", _Name, PeerApi.forget, lambda asked: api.forget(asked.name), MANAGING),
             post_route("leave", _Nothing, PeerApi.leave, lambda asked: api.leave()),
             post_route("down", _Nothing, PeerApi.down, lambda asked: api.down()),
-            post_route("rest", _Rest, PeerApi.rest, lambda asked: api.rest(min(max(asked.seconds, 0.0), REST_MAX_S))),
-            post_route("limit", _Limit, PeerApi.limit, lambda asked: api.limit(asked.slots)),
-            post_route("bench", _Nothing, PeerApi.bench, lambda asked: api.bench()),
-            post_route("rate", _Rate, PeerApi.rate, lambda asked: api.rate(asked.activity, asked.refresh)),
-            post_route("need", _Need, PeerApi.need, lambda asked: api.need(asked.activities)),
-            self._events("events", PeerApi.subscribe, mesh_events),
+            post_route(
+                "rest", _Rest, PeerApi.rest, lambda asked: api.rest(min(max(asked.seconds, 0.0), REST_MAX_S)), MANAGING
+            ),
+            post_route("limit", _Limit, PeerApi.limit, lambda asked: api.limit(asked.slots), MANAGING),
+            post_route("bench", _Nothing, PeerApi.bench, lambda asked: api.bench(), MANAGING),
+            post_route("rate", _Rate, PeerApi.rate, lambda asked: api.rate(asked.activity, asked.refresh), MANAGING),
+            post_route("need", _Need, PeerApi.need, lambda asked: api.need(asked.activities), MANAGING),
+            self._events("events", PeerApi.subscribe, mesh_events, OBSERVING),
         ]
         routes += [metrics_route(api, self.jobs, self._usage), *page_routes(access, shared), *self._routes]
         jobs = self.jobs
@@ -298,9 +304,11 @@ class ControlServer:
                 return resumed
 
             routes += [
-                get_route("jobs", JobsApi.jobs, lambda: jobs.jobs()),
-                post_route("find", _Find, JobsApi.jobs, lambda asked: jobs.jobs(asked.like)),
-                post_route("explain", _Explain, JobsApi.explain, lambda asked: jobs.explain(asked.job, asked.item)),
+                get_route("jobs", JobsApi.jobs, lambda: jobs.jobs(), SHOWING_JOBS),
+                post_route("find", _Find, JobsApi.jobs, lambda asked: jobs.jobs(asked.like), SHOWING_JOBS),
+                post_route(
+                    "explain", _Explain, JobsApi.explain, lambda asked: jobs.explain(asked.job, asked.item), OBSERVING
+                ),
                 self._events(
                     "jobs/{job}/events",
                     job_events,
@@ -310,25 +318,33 @@ class ControlServer:
                         after,
                         request.query_params.get("search", ""),
                         self.limits.waiting_bytes_max,
+                        list_hidden_events(find_visitor(request.scope)),
                     ),
+                    EVERY_LINK,
                     {**QUERIES, "search": "string"},
                 ),
-                job_get_route("script", job_script, lambda job: job_script(jobs, job)),
-                job_get_route("results", job_results, lambda job: job_results(jobs, job)),
-                job_route("timeline", TimelineWindow, job_timeline, lambda job, asked: job_timeline(jobs, job, asked)),
-                get_route("controllers", list_controllers, lambda: list_controllers(jobs)),
-                post_route("check", TypedScript, check_script, lambda asked: check_script(jobs, asked)),
-                post_route("plan", TypedJob, plan_job, lambda asked: plan_job(jobs, asked)),
-                post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),
+                job_get_route("script", job_script, lambda job: job_script(jobs, job), EVERY_LINK),
+                job_get_route("results", job_results, lambda job: job_results(jobs, job), EVERY_LINK),
+                job_route(
+                    "timeline",
+                    TimelineWindow,
+                    job_timeline,
+                    lambda job, asked: job_timeline(jobs, job, asked),
+                    EVERY_LINK,
+                ),
+                get_route("controllers", list_controllers, lambda: list_controllers(jobs), OBSERVING),
+                post_route("check", TypedScript, check_script, lambda asked: check_script(jobs, asked), EVERY_LINK),
+                post_route("plan", TypedJob, plan_job, lambda asked: plan_job(jobs, asked), PLANNING_SCRIPT),
+                post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked), STARTING_SCRIPT),
                 file_route(jobs),
                 *archive_routes(jobs, access),
-                job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
+                job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job), SUBMITTING),
                 job_route("surroundings", CallerEnvironment, JobsApi.set_environment, set_environment),
-                job_route("resume", _Resume, resume_job, resume),
+                job_route("resume", _Resume, resume_job, resume, SUBMITTING),
                 job_route(
                     "on-end", _OnEnd, JobNotifier.add, lambda job, asked: ends.add(job, asked.tell, asked.folder)
                 ),
-                job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job)),
+                job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job), SUBMITTING),
                 WebSocketRoute("/v1/jobs/run", JobSocket(jobs, self.limits, self._cut_connection, ends.add)),
             ]
         routes.append(description_route(each for each in routes if isinstance(each, DescribedRoute)))

@@ -5,36 +5,33 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
-import re
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from starlette.applications import Starlette
+from starlette.routing import BaseRoute, Match
 
 from meshwit.files.atomic_write import write_private
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.access import PAGE, Access
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.browser.guest_access import filter_for_guest, filter_for_viewer, guest_may
-from meshwit.peer.control.browser.uploads import GUEST_KEY
+from meshwit.peer.control.browser.grants import OWNER_ONLY, VISITOR_KEY, Grant, Visitor
 from meshwit.peer.control.dashboard_shares import PageShare, Shares
 from meshwit.peer.control.http_server import ControlLimits, HttpServer, HttpSettings
+from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.peer.control.request_guard import (
     AsgiApp,
-    Message,
     OpenGuard,
-    Receive,
     RequestRefused,
     Scope,
-    Send,
-    send_error,
 )
 from meshwit.peer.control.views import May, SharedLink, ShareView
 
@@ -45,17 +42,6 @@ else:
 FILE_NAME: Final = "page.pem"
 _DAYS: Final = 3650
 _NAME: Final = "meshwit.local"
-_OWNERS: Final = re.compile(
-    r"/v1/(?:page|share|shares|unshare|down|finish-tasks|leave|mine|records|jobs/run"
-    r"|jobs/[^/]+/(?:on-end|surroundings|sending|delivery|delivered))"
-)
-_READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/(?:timeline|items|item-output))")
-_STARTING: Final = re.compile(r"/v1/(?:plan|start|render)")
-_REFUSALS: Final = {
-    "look": "this link is view-only",
-    "steer": "this link controls only the jobs that were started with it",
-    "all": "only the owner of this device can do that",
-}
 
 
 class SharedPage:
@@ -80,9 +66,9 @@ class SharedPage:
         self.on_change: Callable[[str], Awaitable[None]] | None = None
         self.exchange = self._access.exchange
 
-    async def start(self, app: AsgiApp) -> None:
+    async def start(self, app: Starlette) -> None:
         """Serve `app` once a share exists. A port in use does not prevent startup."""
-        self._app = app
+        self._app, self._access.routes = app, app.routes
         if self._shares.all:
             with contextlib.suppress(OSError):
                 await self._listen()
@@ -105,8 +91,9 @@ class SharedPage:
 
     async def share(self, name: str, may: May, picture: bool = False) -> SharedLink:
         """Let someone on another device view the dashboard, control their own jobs, or have full access. `picture`
-        adds a QR code of the link."""
+        adds a QR code of the link. It replaces any link of that name; if that had other rights, its jobs end."""
         async with self._turn:
+            has_other_rights = any(each.name == name and each.may != may for each in self._shares.all)
             try:
                 await self._listen()
                 key = self._shares.add(name, may)
@@ -116,7 +103,7 @@ class SharedPage:
             except OSError as reason:
                 raise PeerError(f"the page cannot be shared: {reason.strerror or reason}") from None
         if self.on_change is not None:
-            await self.on_change("")
+            await self.on_change(name if has_other_rights else "")
         host = self._limits.shared_host or own_address()
         address = f"https://{host}:{self._shares.port}{PAGE}#code={key}"
         return SharedLink(address, mark, may, segno.make(address, error="l").svg_data_uri(scale=5) if picture else "")
@@ -130,7 +117,7 @@ class SharedPage:
         return [share for share in self._shares.all if share.may == "steer"]
 
     async def unshare(self, name: str) -> None:
-        """Revoke a link with immediate effect, and cancel the unfinished jobs of its guest."""
+        """Revoke a link with immediate effect, and cancel the unfinished jobs that were started with it."""
         async with self._turn:
             if not self._shares.remove(name):
                 known = ", ".join(each.name for each in self._shares.all) or "nobody"
@@ -151,8 +138,7 @@ class SharedPage:
             port: int = listener.getsockname()[1]
             self._shares.listen_on(port)
             limits = self._limits
-            app = SharedJobs(self._app, self._access, self._shares)
-            guard = OpenGuard(app, port, self._access.admits, limits.body_bytes_max, limits.body_timeout_s)
+            guard = OpenGuard(self._app, port, self._access.admits, limits.body_bytes_max, limits.body_timeout_s)
             server = HttpServer(HttpSettings(guard, limits, certificate=file))
             await server.open(listener)
         except BaseException:
@@ -224,13 +210,10 @@ def _make_certificate() -> bytes:
 
 
 class SharedAccess:
-    """Authorizes requests on the shared port.
-
-    Only the owner can grant access, stop the peer or make it run commands. Other users' jobs cannot read this device's
-    files without full access.
-    """
+    """Authorizes requests on the shared port, by the grant of the route that would answer them."""
 
     def __init__(self, shares: Shares, tickets: Access) -> None:
+        self.routes: Sequence[BaseRoute] = ()
         self._shares = shares
         self._tickets = tickets
 
@@ -239,76 +222,29 @@ class SharedAccess:
         return key if self._shares.of(key) is not None else ""
 
     def admits(self, scope: Scope) -> bool:
-        """True if the request needs no key, has a ticket, or has a key that allows it. Raises RequestRefused."""
-        path = scope["path"]
-        if path.startswith(PAGE) or self._tickets.has_ticket(scope):
+        """True if the request needs no key, has a ticket, or has a key that allows it. Raises RequestRefused.
+
+        It notes the holder of the key in the scope.
+        """
+        if scope["path"].startswith(PAGE) or self._tickets.has_ticket(scope):
             return True
-        share = self.share_of(scope)
+        given = [value for name, value in scope["headers"] if name == b"authorization"]
+        share = self._shares.of(given[0].removeprefix(b"Bearer ").decode("latin-1")) if len(given) == 1 else None
         if share is None:
             return False
-        if not _allows(share, scope["type"] == "http" and scope["method"] == "GET", path):
-            raise RequestRefused(403, _REFUSALS[share.may], "ask the owner of this device for more access")
+        visitor = scope[VISITOR_KEY] = Visitor(share, partial(self._note_started, share))
+        grant, path_parameters = self._find_grant(scope)
+        if refusal := grant.refusal(visitor, path_parameters):
+            raise RequestRefused(403, refusal, "ask the owner of this device")
         return True
 
-    def share_of(self, scope: Scope) -> PageShare | None:
-        """The share whose key a request carries."""
-        given = [value for name, value in scope["headers"] if name == b"authorization"]
-        key = given[0].removeprefix(b"Bearer ").decode("latin-1") if len(given) == 1 else ""
-        return self._shares.of(key)
+    def _find_grant(self, scope: Scope) -> tuple[Grant, Mapping[str, str]]:
+        for route in self.routes:
+            match, found = route.matches(scope)
+            if match is Match.FULL:
+                return route.grant if isinstance(route, DescribedRoute) else OWNER_ONLY, found["path_params"]
+        return OWNER_ONLY, {}
 
-
-def _allows(share: PageShare, reads: bool, path: str) -> bool:
-    if _OWNERS.fullmatch(path):
-        return False
-    if share.may == "steer":
-        return guest_may(path, share.jobs)
-    return reads or share.may == "all" or _READING.fullmatch(path) is not None
-
-
-class SharedJobs:
-    """Records jobs started through shares, and denies guests this device's files and other jobs."""
-
-    def __init__(self, app: AsgiApp, access: SharedAccess, shares: Shares) -> None:
-        self._app = app
-        self._access = access
-        self._shares = shares
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Handle one request."""
-        share = self._access.share_of(scope)
-        if share is not None and share.may == "steer":
-            scope, send = {**scope, GUEST_KEY: share.name}, filter_for_guest(send, scope["path"], share.jobs)
-        elif share is not None and share.may == "look":
-            send = filter_for_viewer(send, scope["path"])
-        if share is None or share.may == "all" or not _STARTING.fullmatch(scope["path"]):
-            await self._app(scope, receive, send)
-            return
-        try:
-            body = (await receive())["body"]
-            asked = msgspec.json.decode(body, type=dict[str, object])
-        except (ValueError, RecursionError):
-            await send_error(send, RequestRefused(400, "the body is not valid JSON"))
-            return
-        body = msgspec.json.encode(asked | {"folder": "", "files": False, "guest": share.name})
-        starts = not scope["path"].endswith("plan")
-        await self._app(scope, _with_body(body), self._wrap_send(share, send) if starts else send)
-
-    def _wrap_send(self, share: PageShare, send: Send) -> Send:
-        status = 0
-
-        async def record_response(message: Message) -> None:
-            nonlocal status
-            status = message.get("status", status)
-            if status == 200 and message.get("body"):
-                with contextlib.suppress(OSError):  # disk full: the job runs, but only the owner can control it
-                    self._shares.started(share, msgspec.json.decode(message["body"], type=str))
-            await send(message)
-
-        return record_response
-
-
-def _with_body(body: bytes) -> Receive:
-    async def receive() -> Message:
-        return {"type": "http.request", "body": body, "more_body": False}
-
-    return receive
+    def _note_started(self, share: PageShare, job: str) -> None:
+        with contextlib.suppress(OSError):  # disk full: the job runs, but only the owner can control it
+            self._shares.started(share, job)

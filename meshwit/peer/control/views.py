@@ -358,7 +358,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         program: it is the calls of a Python caller, which has their results.
         owner: name of the person whose job it is; `owner_id` identifies whose share it uses.
         submitter_id: id of the peer to which it was submitted; empty from older releases.
-        guest: name of the guest without a device who submitted it.
+        guest, full_access: name of the shared link that started it, and whether that link has full access.
         may_steer: this device may pause, resume, cancel and change it.
         interactive: it runs beside its owner's first job instead of queueing.
         has_tasks: its script is waiting for tasks.
@@ -405,6 +405,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     owner_id: str = ""
     submitter_id: str = ""
     guest: str = ""
+    full_access: bool = False
     may_steer: bool = True
     interactive: bool = False
     has_tasks: bool = False

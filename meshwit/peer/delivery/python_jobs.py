@@ -21,6 +21,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.delivery import JobKind
 from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.browser.grants import MANAGING
 from meshwit.peer.control.json_routes import post_route
 from meshwit.peer.delivery.delivery_service import DeliveryService
 from meshwit.peer.delivery.first_calls import ReportReader, locate_reports
@@ -56,7 +57,9 @@ class PythonJobs:
         self._late_packages = LatePackages(engine, deliveries.sending, self.survey_packages)
         deliveries.find_map_obstacle = self._find_obstacle
         deliveries.folders.on_open.append(self._restore_caller)
-        self.routes = [post_route("lacking-packages", PackageSurvey, PythonJobs.survey_packages, self.survey_packages)]
+        self.routes = [
+            post_route("lacking-packages", PackageSurvey, PythonJobs.survey_packages, self.survey_packages, MANAGING)
+        ]
         engine.replicated.on_lead += self._restore_caller, self._restore_results
         engine.services.calls.serve("lacking-packages", PackageSurvey, self._list_lacking)
 

@@ -8,8 +8,10 @@ from functools import partial
 from meshwit.model.lending import LendingChange
 from meshwit.peer.components import PeerComponents
 from meshwit.peer.control.api import PeerView
+from meshwit.peer.control.browser.grants import MANAGING, OBSERVING, Grant, Visitor
 from meshwit.peer.control.json_routes import get_route, post_route
 from meshwit.peer.control.peer_options import UpOptions
+from meshwit.peer.control.request_guard import RequestRefused
 from meshwit.peer.exchange.borrowing import Borrowing
 from meshwit.peer.exchange.contact.commands import ContactCommands
 from meshwit.peer.exchange.contact.contacts import Contacts
@@ -57,9 +59,15 @@ class ExchangeService:
         parts.spawn(self.lender.run())
         self.routes = [
             *contact_routes(self.commands),
-            get_route("lending", Lender.views, self.lender.views),
-            post_route("lending/set", LendingChange, Lender.change, self.lender.change),
-            get_route("credit", Credit.balances, self.credit.balances),
+            get_route("lending", Lender.views, self.lender.views, OBSERVING),
+            post_route(
+                "lending/set",
+                LendingChange,
+                Lender.change,
+                self.lender.change,
+                Grant(MANAGING.links, _allow_only_stopping),
+            ),
+            get_route("credit", Credit.balances, self.credit.balances, OBSERVING),
         ]
         self.contacts.apply_settings()
 
@@ -69,3 +77,9 @@ class ExchangeService:
         await self.contacts.close()
         self.job_routes.close()
         self.credit.close()
+
+
+def _allow_only_stopping(_visitor: Visitor, asked: LendingChange) -> LendingChange:
+    if asked.terms != {"enabled": False}:  # borrowers would keep their access after the link has been revoked
+        raise RequestRefused(403, "a link can stop lending, but only the owner of this device can set its terms")
+    return asked

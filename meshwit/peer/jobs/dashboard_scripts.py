@@ -17,6 +17,7 @@ from meshwit.lang.parameter_binding import bind_parameters, named_job
 from meshwit.lang.parameter_parsing import parse_parameter, usage_text
 from meshwit.lang.runtime.missing_modules import find_missing_modules, require_modules
 from meshwit.lang.types import ScriptType
+from meshwit.model.job_options import limited_guest
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.browser.uploads import upload_folder, uploaded_files
 from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
@@ -71,7 +72,7 @@ def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore, elsewhere: 
         raise PeerError(f"the script has errors: {error.diagnostics[0].message}") from None
     except ValueError as reason:  # includes ParameterError
         raise PeerError(str(reason)) from None
-    is_own_upload = asked.upload and not asked.guest
+    is_own_upload = asked.upload and not limited_guest(asked)
     # With its folder in the name, a script can be started again as it was.
     return Submission(
         text=asked.text,
@@ -80,7 +81,8 @@ def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore, elsewhere: 
         arguments=arguments,
         queue=asked.queue,
         guest=asked.guest,
-        roots=(folder,) if asked.folder else (upload_folder(asked.upload, ""),) if is_own_upload else (),
+        full_access=asked.full_access,
+        roots=(folder,) if asked.folder else (upload_folder(asked.upload, asked.guest),) if is_own_upload else (),
     )
 
 

@@ -30,7 +30,7 @@ from meshwit.lang.runtime.missing_modules import require_modules
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
-from meshwit.model.job_options import JobTicket
+from meshwit.model.job_options import JobTicket, limited_guest
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobRun, JobView, OutdatedPeerError, PeerError, Submission
@@ -172,7 +172,7 @@ class JobRequests:
         except ValueError as error:
             raise PeerError(str(error)) from None
         if asked.queue.borrow:
-            self.check_borrowing(asked.guest)
+            self.check_borrowing(limited_guest(asked))
         await self.await_members()
         try:
             script = await self._compile(asked)
@@ -211,6 +211,7 @@ class JobRequests:
             safety=Safety(asked.keep_s, asked.standbys),
             queue=asked.queue,
             guest=asked.guest,
+            full_access=asked.full_access,
             environment=asked.surroundings,
         )
 
@@ -334,7 +335,7 @@ class JobRequests:
             )
             lines += plan_lines(script.line_of(span), activities, shares, left_out)
         if lines and asked.queue.borrow:
-            self.check_borrowing(asked.guest)
+            self.check_borrowing(limited_guest(asked))
             lines += await self.engine.device.script_host().run(
                 lazy_module("meshwit.peer.jobs.borrowing_plan").borrowing_plan,
                 asked.text,
@@ -344,7 +345,7 @@ class JobRequests:
                 asked.roots,
             )
         lines += [f"line {script.line_of(found.span)}: {found.message}" for found in list_fallbacks(script, job)]
-        visible = [each for each in self.known_jobs.views(job) if asked.guest in ("", each.guest)]
+        visible = [each for each in self.known_jobs.views(job) if limited_guest(asked) in ("", each.guest)]
         last = last_run(visible, asked.filename, job)
         free = shutil.disk_usage(self.engine.blobs.folder).free
         stored = 0 if last is None else await asyncio.to_thread(self._stored_bytes, last.id)

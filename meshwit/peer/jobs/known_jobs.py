@@ -364,6 +364,7 @@ def ticket_fields(ticket: JobTicket) -> dict[str, Any]:
         "title": ticket.title,
         "priority": ticket.priority,
         "guest": ticket.guest,
+        "full_access": ticket.full_access,
         "kind": ticket.kind,
     }
 

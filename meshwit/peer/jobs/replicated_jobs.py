@@ -181,6 +181,7 @@ class ReplicatedJobs:
         safety: Safety = Safety(),  # noqa: B008 - frozen
         queue: JobOptions = NO_OPTIONS,
         guest: str = "",
+        full_access: bool = False,
         prepare: Callable[[str], None] = lambda _: None,
     ) -> RunningJob:
         """Lead a new job that outlives this peer, after passing its id to `prepare`.
@@ -196,6 +197,7 @@ class ReplicatedJobs:
             safety=safety,
             queue=queue,
             guest=guest,
+            full_access=full_access,
         )
         prepare(spec.id)
         return self.begin(spec, script, arguments, buffers, on_event, roots)
@@ -210,6 +212,7 @@ class ReplicatedJobs:
         safety: Safety,
         queue: JobOptions,
         guest: str,
+        full_access: bool = False,
     ) -> tuple[JobSpec, Sequence[Buffer]]:
         """The specification of a new job, and the buffers of its arguments. Raises CodecError."""
         content, buffers = content_of(self._codec, list(arguments))
@@ -256,6 +259,7 @@ class ReplicatedJobs:
             verify_all=queue.verify_all,
             keep_unchecked=queue.keep_unchecked,
             guest=guest,
+            full_access=full_access,
             delivery=terms.without_inputs() if terms else None,
             needs=needs,
             after=queue.after,

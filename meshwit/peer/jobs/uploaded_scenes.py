@@ -19,6 +19,8 @@ from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
 from meshwit.model.number_ranges import parse_number_ranges
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.api import JobsApi, PeerError, Submission
+from meshwit.peer.control.browser.grants import SUBMITTING
+from meshwit.peer.control.browser.link_jobs import STARTING_RENDER
 from meshwit.peer.control.browser.uploads import BrowserUploads, upload_folder, uploaded_files
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.json_routes import post_route
@@ -47,14 +49,25 @@ class UploadedScene(msgspec.Struct, frozen=True):
     percent: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
     queue: JobOptions = NO_OPTIONS
     guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    full_access: bool = False
 
 
 def upload_routes(jobs: JobsApi, store: BlobSource) -> list[BaseRoute]:
     """The routes for uploading files and rendering them."""
     receive = BrowserUploads().receive
     return [
-        DescribedRoute("/v1/uploads/{upload}", receive, "PUT", form=bytes, action=receive, queries={"path": "string"}),
-        post_route("render", UploadedScene, render_upload, lambda asked: render_upload(jobs, store, asked)),
+        DescribedRoute(
+            "/v1/uploads/{upload}",
+            receive,
+            "PUT",
+            form=bytes,
+            action=receive,
+            queries={"path": "string"},
+            grant=SUBMITTING,
+        ),
+        post_route(
+            "render", UploadedScene, render_upload, lambda asked: render_upload(jobs, store, asked), STARTING_RENDER
+        ),
     ]
 
 
@@ -97,6 +110,7 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
         roots=(),
         arguments=[scene, [], plan.frames, settings, "", frame_labels(plan, plan.frames)],
         guest=asked.guest,
+        full_access=asked.full_access,
         keep_s=KEEP_S,
         queue=msgspec.structs.replace(asked.queue, title=asked.queue.title or name),
         delivery=DeliveryTerms(JobKind.RENDER, details=(details.hash, details.size), may_expire=True),

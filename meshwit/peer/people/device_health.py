@@ -19,6 +19,7 @@ from meshwit.model.ids import PeerId
 from meshwit.model.outsiders import is_outsider
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError, PeerView
+from meshwit.peer.control.browser.grants import MANAGING
 from meshwit.peer.control.json_routes import post_route
 from meshwit.peer.leader.effects import BlameDevice
 from meshwit.peer.mesh.peer_views import match_peers
@@ -61,7 +62,7 @@ class DeviceHealth:
     @property
     def route(self) -> BaseRoute:
         """That of the control API."""
-        return post_route("devices/drain", DrainRequest, DeviceHealth.drain, self.drain)
+        return post_route("devices/drain", DrainRequest, DeviceHealth.drain, self.drain, MANAGING)
 
     def refresh(self) -> None:
         """Apply the latest decision about this device."""

@@ -27,6 +27,8 @@ class DeviceRecord(msgspec.Struct, frozen=True):
 
     chain: bytes
     has_left: bool = False
+    revokes_tokens: bool = False
+    """It refuses the tokens that `TokenRevocations` lists."""
 
 
 class JobAmendment(msgspec.Struct, frozen=True, omit_defaults=True):

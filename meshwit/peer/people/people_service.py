@@ -16,6 +16,7 @@ from meshwit.peer.control.views import PersonChange, PersonDevice, PersonView, R
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.people.guest_links import GuestLink, GuestLinks
 from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord, MeshPolicy
+from meshwit.peer.people.token_revocations import TokenRevocations
 from meshwit.peer.policy.job_policy import Person
 from meshwit.peer.policy.roles import MeshRole, Right
 from meshwit.peer.trust.certificates import Chain, decode_chain, expelled_in
@@ -48,15 +49,14 @@ class PeopleService:
         self._listed = listed
         self._online = online
         self.links = GuestLinks(bulletin.replica, policy)
+        self.tokens = TokenRevocations(bulletin.replica, policy)
         for device, chain in {**listed(), self._me: keeper.membership.chain}.items():
             policy.meet(device, chain)
         keeper.may_expel = self._may_expel
         policy.expelled = lambda: keeper.membership.expelled
-        if policy.devices.get(self._me) != DeviceRecord(keeper.chain):
+        if policy.devices.get(self._me) != (record := DeviceRecord(keeper.chain, revokes_tokens=True)):
             with contextlib.suppress(ValueError):  # no room: others then treat this device like an older release
-                bulletin.replica.publish(
-                    DEVICE, DeviceRecord(keeper.chain), time.time(), valid_until(keeper.membership.chain)
-                )
+                bulletin.replica.publish(DEVICE, record, time.time(), valid_until(keeper.membership.chain))
 
     @property
     def role(self) -> MeshRole:
@@ -130,6 +130,13 @@ class PeopleService:
                 raise PeerError(f"2 people are named {name}", f"use an id: {short_id(person.id)}, guest:{guest}")
         return links
 
+    def is_promotion(self, asked: PersonChange) -> bool:
+        """True if a change would give one of a person's devices a right that it lacks."""
+        if asked.role is None or self.find_links(asked.name):
+            return False
+        gained = [right for right in Right if MeshRole[asked.role.upper()].may(right)]
+        return not all(self._policy.may(device, right) for device in self.find(asked.name)[1] for right in gained)
+
     async def change(self, asked: PersonChange) -> str:
         """Set a person's role, weight or slot limit on all peers; returns a message."""
         self.require(Right.MANAGE)
@@ -184,11 +191,13 @@ class PeopleService:
         """Expel all devices of a person; returns a message."""
         person, devices = self.find_removable(name)
         names = ", ".join(sorted(map(self._policy.name_of, devices)))
-        await self.expel(devices)
-        return f"{person.name} is removed, with {names}"
+        return f"{person.name} is removed, with {names}{await self.expel(devices)}"
 
-    async def expel(self, devices: Collection[PeerId]) -> None:
-        """Expel devices. They are demoted first, which voids changes that they pass to uninformed peers."""
+    async def expel(self, devices: Collection[PeerId]) -> str:
+        """Expel devices; returns what that means for their tokens, to be appended to a message.
+
+        They are demoted first, which voids changes that they pass to uninformed peers.
+        """
         self.require(Right.MANAGE)
         await self.assign(devices, MeshRole.VIEWER)
         try:
@@ -197,6 +206,8 @@ class PeopleService:
                 self._keeper.expel(device, known)
         except TrustError as error:
             raise PeerError(error.message, error.hint) from error
+        remaining = self._members().keys() & self._listed().keys()
+        return "".join(f"; {note}" for note in self.tokens.describe(devices, remaining, time.time()))
 
     async def leave(self) -> None:
         """Record that this device leaves, unless the others would have no admin."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from meshwit.model.ids import PeerId, short_id
-from meshwit.model.job_options import JobTicket
+from meshwit.model.job_options import JobTicket, limited_guest
 from meshwit.peer.policy.roles import MeshRole, Right
 
 
@@ -55,7 +55,7 @@ class JobPolicy:
     def owner_of(self, ticket: JobTicket) -> Person:
         """Whose share a job uses. A guest has a separate share only if its host may invite people."""
         device = PeerId(ticket.device)
-        has_share = ticket.guest and self.may(device, Right.MANAGE)
+        has_share = limited_guest(ticket) and self.may(device, Right.MANAGE)
         return self.guest_named(ticket.guest) if has_share else self.person_of(device)
 
     def ticket_from(self, leader: PeerId, job: str, sent: JobTicket | None) -> JobTicket:

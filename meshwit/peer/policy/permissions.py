@@ -15,6 +15,8 @@ class Relation(enum.Flag):
 
     SAME_OWNER = enum.auto()
     SELF = enum.auto()
+    OWN_LINK = enum.auto()
+    """It is this device, working for one of its shared links that has full access."""
     PICKLES_ALLOWED = enum.auto()
     """This device was started with `--allow-pickle`."""
 
@@ -33,7 +35,7 @@ class Permission(enum.Enum):
 
 
 GRANTED_TO: Final = {
-    Permission.USE_LOCAL_FILES: Relation.SELF,
+    Permission.USE_LOCAL_FILES: Relation.SELF | Relation.OWN_LINK,
     Permission.RUN_ANY_CODE: Relation.SELF | Relation.SAME_OWNER,
     Permission.SEND_PICKLES: Relation.SELF | Relation.SAME_OWNER | Relation.PICKLES_ALLOWED,
     Permission.SHARE_ENVIRONMENT: Relation.SELF | Relation.SAME_OWNER,
@@ -42,12 +44,13 @@ GRANTED_TO: Final = {
 
 @cache
 def permissions_of(
-    *, is_self: bool = False, same_owner: bool = False, pickles_allowed: bool = False
+    *, is_self: bool = False, same_owner: bool = False, own_link: bool = False, pickles_allowed: bool = False
 ) -> frozenset[Permission]:
     """The permissions of a member with these relations."""
     relations = {
         Relation.SELF: is_self,
         Relation.SAME_OWNER: same_owner,
+        Relation.OWN_LINK: own_link,
         Relation.PICKLES_ALLOWED: pickles_allowed,
     }
     return frozenset(each for each, granted in GRANTED_TO.items() if any(relations[one] for one in granted))

@@ -242,6 +242,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     layout: CallLayout = USUAL_LAYOUT
     builds: dict[str, str] | None = None
     """The builds of its `software`."""
+    full_access: bool = False
+    """See `JobTicket`. An earlier release ignores it, which only takes rights away."""
 
     def configure(self, script: CompiledScript) -> CompiledScript:
         """The job's compiled script, set up to issue the same commands under every leader."""
@@ -276,6 +278,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
             title=self.title,
             priority=self.priority,
             guest=self.guest,
+            full_access=self.full_access,
             name=self.name,
             kind=self.delivery.kind if self.delivery else "",
         )

@@ -84,12 +84,14 @@ class Handout(msgspec.Struct, frozen=True):
         addresses: of members, the most stable first.
         taken: names in use, without the joiner's own if it was a member before.
         roles: see `RoleTable.assigned`.
+        revoked_tokens: ids of the tokens that admitted a device which was later expelled.
     """
 
     membership: Membership
     addresses: tuple[Address, ...] = ()
     taken: frozenset[str] = frozenset()
     roles: Mapping[str, MeshRole] = {}
+    revoked_tokens: frozenset[str] = frozenset()
 
 
 class AdmitterState(Enum):
@@ -324,14 +326,17 @@ class Admitter:
         signed = token_message(self.name, self._other, self._nonce, self)
         if not verify(key, signed, message.signature):
             return self._refuse(RefusalKind.PROTOCOL, "the other device does not hold the key of its invite")
-        return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain), token_role(chain), chain[:-1])
+        if chain[-1].id in self._handout().revoked_tokens:
+            reason = "the invite was revoked, because someone who joined with it was removed"
+            return self._refuse(RefusalKind.INVITE, reason, "ask a member for another one")
+        return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain), token_role(chain), chain)
 
     # --- outcome -------------------------------------------------------------------------------------------------
 
     def _admit(
-        self, way: JoinMethod, now: float, host: PeerId | None = None, role: MeshRole | None = None, inviter: Chain = ()
+        self, way: JoinMethod, now: float, host: PeerId | None = None, role: MeshRole | None = None, token: Chain = ()
     ) -> list[Effect]:
-        handout = self._handout()
+        handout, inviter = self._handout(), token[:-1]
         membership = handout.membership
         if self.joiner in membership.expelled:
             return self._refuse_expelled(membership)
@@ -356,7 +361,8 @@ class Admitter:
         code = self._code if way is JoinMethod.CODE else ""
         if code:
             self._codes.remove_used(code)
-        return [SendMessage(encode(Welcome(body, proof))), Admit(certificate, chain, way, code, host)]
+        admitted = Admit(certificate, chain, way, code, host, token[-1] if token else None)
+        return [SendMessage(encode(Welcome(body, proof))), admitted]
 
     def _refuse_expelled(self, membership: Membership) -> list[Effect]:
         return self._refuse(

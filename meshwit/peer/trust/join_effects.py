@@ -98,6 +98,7 @@ class Admit(msgspec.Struct, frozen=True):
         way: the join method.
         code: the code used, now invalid.
         host: the member that claims the same owner as the new one: this one, or the token issuer.
+        token: the certificate of the token used.
     """
 
     certificate: Certificate
@@ -105,6 +106,7 @@ class Admit(msgspec.Struct, frozen=True):
     way: JoinMethod
     code: str = ""
     host: PeerId | None = None
+    token: Certificate | None = None
 
 
 class JoinRefused(msgspec.Struct, frozen=True):

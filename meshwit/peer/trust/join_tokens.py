@@ -1,8 +1,9 @@
 """Tokens: single-string invites for unattended devices.
 
 A token holds a dedicated private key with an INVITE certificate, which proves to any member that a member invited
-the bearer. It also identifies the mesh. It works for many devices until it expires, so treat it like a password. The
-format is `meshwit1`, then base32 of MessagePack and four bytes of its hash. Pure; `now` is seconds since 1970.
+the bearer. It also identifies the mesh. It works for many devices until it expires or one of them is expelled, so treat
+it like a password. The format is `meshwit1`, then base32 of MessagePack and four bytes of its hash. Pure; `now` is
+seconds since 1970.
 """
 
 from __future__ import annotations

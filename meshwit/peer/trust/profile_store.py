@@ -43,6 +43,7 @@ from meshwit.system.home import (
     MEMBERSHIP_FILE,
     PERSONS_FILE,
     PROMISED_FOLDER,
+    SHARES_FILE,
     claim_folder,
     default_folder,
     machine_folder,
@@ -101,14 +102,23 @@ class Profile:
     def save_membership(self, membership: Membership) -> None:
         """Writes the membership atomically. Raises TrustError."""
         self._require_lock()
+        if not self._continues(membership):
+            remove_file(self.folder / SHARES_FILE)
         payload = msgspec.msgpack.encode(membership)
         save_private(_membership_file(self.folder), _MAGIC + hashlib.sha256(payload).digest() + payload)
+
+    def _continues(self, membership: Membership) -> bool:
+        """False for a new membership, however the last one has ended. It must not inherit that one's shared links."""
+        with contextlib.suppress(TrustError):
+            return (earlier := read_membership(self.folder)) is not None and earlier.chain == membership.chain
+        return False
 
     def forget_membership(self) -> None:
         """Removes all traces of the mesh: the peer then starts like a new one, with the same key."""
         self._require_lock()
         jobs = self.folder.glob(f"{JOBS_FILE}*")
-        for path in (_membership_file(self.folder), self.folder / PERSONS_FILE, self.address_book_file, *jobs):
+        named = (self.folder / name for name in (PERSONS_FILE, SHARES_FILE))
+        for path in (_membership_file(self.folder), self.address_book_file, *named, *jobs):
             remove_file(path)
         shutil.rmtree(self.folder / PROMISED_FOLDER, ignore_errors=True)
 

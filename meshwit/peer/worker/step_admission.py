@@ -28,6 +28,7 @@ ENVIRONMENTS_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""
 OUTLINE_BYTES_MAX: Final = 1 << 20
 """Limits the size of a borrower's task without its captured values, because the peer reads it on its event loop."""
+NO_PROGRAMS: Final = "this device does not run the programs of other people who use a dashboard link"
 
 
 class _SentStep(msgspec.Struct):
@@ -123,12 +124,23 @@ class StepAdmission:
         granted = permissions_of(is_self=own, same_owner=same_person, pickles_allowed=self._pickles)
         return Permission.SEND_PICKLES in granted
 
-    def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskSetup:
+    def make(
+        self,
+        opened: OpenStep,
+        buffers: Sequence[Buffer],
+        *,
+        own: bool,
+        same_person: bool = False,
+        led_here: bool = False,
+        own_link: bool = False,
+    ) -> TaskSetup:
         """Build a step's setup.
 
         Args:
-            own: this peer leads it.
+            own: this peer leads it, for its owner.
             same_person: its leader has the same owner as this device.
+            led_here: this peer leads it, for anyone.
+            own_link: this peer leads it, for one of its shared links that has full access.
 
         Raises:
             StepRefusedError, CodecError, OSError: the step cannot run here.
@@ -138,8 +150,9 @@ class StepAdmission:
         sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers, self._bytes_of), "captured")
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
-        granted = permissions_of(is_self=own, same_owner=same_person)
-        controllers, activity, called = self._controllers(sent.get("task"), granted, opened.job)
+        granted = permissions_of(is_self=own, same_owner=same_person, own_link=own_link)
+        of_link = bool(opened.ticket and opened.ticket.guest)
+        controllers, activity, called = self._controllers(sent.get("task"), granted, opened.job, of_link=of_link)
         runs_code = any(PICKLE in each.requires or RUNS_CODE in each.requires for each in called)
         if (streamed := self._find_streamed(sent["task"])) is not None:
             sent["captured"] = dataclasses.replace(sent["captured"], streamed=streamed)
@@ -150,12 +163,13 @@ class StepAdmission:
             "device": self.device,
             "cores": max(0, opened.cores, opened.resources.threads),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
+            "is_remote": not (own or led_here),
             **self._rights(opened, granted),
         }
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
         if is_sandboxed:
             fields.update(pickles=True, functions=None)
-        if own and any(call.runs_program or call.effect for call in called):
+        if Permission.USE_LOCAL_FILES in granted and any(call.runs_program or call.effect for call in called):
             fields["job"], fields["title"] = opened.job, opened.title
         if opened.plain_results:
             fields["plain_results"] = True
@@ -224,7 +238,6 @@ class StepAdmission:
             "roots": opened.roots if has_files else [],
             "functions": None if any_function else self._functions,
             "pickles": any_function or Permission.SEND_PICKLES in of_members,
-            "is_remote": not has_files,
             "own": Permission.RUN_ANY_CODE in granted,
             "for_program": opened.any_function,
             "start": opened.start if has_files else None,
@@ -232,7 +245,7 @@ class StepAdmission:
         }
 
     def _controllers(
-        self, task: object, granted: frozenset[Permission], job: str
+        self, task: object, granted: frozenset[Permission], job: str, *, of_link: bool = False
     ) -> tuple[list[str], str, list[Activity]]:
         """The controllers that a packed task needs, its outermost activity, and all that it calls."""
         offer, owners = self._registry.offer, self._registry.owners
@@ -253,6 +266,8 @@ class StepAdmission:
             activity = offer.activities.get(name)
             if activity is None or not 0 <= form < len(activity.forms):
                 raise StepRefusedError(f"has no activity {name[:80]}")
+            if activity.runs_program and of_link:
+                raise StepRefusedError(NO_PROGRAMS)
             if activity.missing:
                 raise StepRefusedError(f"{name} needs something that is not installed: {activity.missing}")
             signature = activity.forms[form]

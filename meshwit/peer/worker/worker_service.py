@@ -221,7 +221,7 @@ class WorkerService:
         self.feed()
 
     def _relation(self, leader: PeerId, opened: OpenStep) -> tuple[bool, bool]:
-        """Whether a step has the rights of this device, and of its owner. A guest's job, or one that the leader took
+        """Whether a step has the rights of this device, and of its owner. A link's job, or one that the leader took
         over from someone else, does not gain the leader's rights."""
         ticket = opened.ticket or JobTicket(leader)
         if ticket.guest or not (ticket.device == self._me or self._is_own(PeerId(ticket.device))):
@@ -452,7 +452,11 @@ class WorkerService:
             own, same_person = self._relation(effect.leader, opened)
             if reason := self._refusal(effect.leader, opened) or self.host.slot_grants.why_unrunnable(opened):
                 raise StepRefusedError(reason)
-            setup = self.admission.make(opened, effect.buffers, own=own, same_person=same_person)
+            led_here, ticket = effect.leader == self._me, opened.ticket
+            own_link = led_here and ticket is not None and ticket.full_access and ticket.device == self._me
+            setup = self.admission.make(
+                opened, effect.buffers, own=own, same_person=same_person, led_here=led_here, own_link=own_link
+            )
             is_remote = not own or bool(opened.calling and opened.calling.is_away)
             if same_person and is_remote and setup.tenant and opened.calling and opened.calling.serves_folder:
                 setup.fields["folder_access"] = self.folder_access(effect.number)

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import hashlib
-import json
-import ssl
-from http.client import HTTPSConnection
-from urllib.parse import urlsplit
 
 import pytest
 
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.server import ControlLimits
 from tests.fake_jobs import FakeJobs, ServedJobs
-from tests.patience import PATIENCE_S
+from tests.peer.control.visitors import Visitor
 
 pytestmark = pytest.mark.also_in("lowest")
 
 LIMITS = ControlLimits(close_timeout_s=1, shared_host="127.0.0.1")
-FORBIDDEN = ("share", "unshare", "page", "down", "leave", "mine")
+FORBIDDEN = ("share", "unshare", "page", "down", "leave", "mine", "invite", "approve")
 
 
 @pytest.fixture
@@ -27,32 +23,6 @@ def served(tmp_path):
     jobs.known = [JobView(id="old", name="old.wit", state="running")]
     with ServedJobs(tmp_path, jobs, LIMITS) as found:
         yield found
-
-
-class Visitor:
-    """A browser of another device, with the link that somebody was sent."""
-
-    def __init__(self, link):
-        parts = urlsplit(link.address)
-        self.place = parts.hostname, parts.port
-        self.key = parts.fragment.removeprefix("code=")
-
-    def __call__(self, method: str, path: str, body: object = None, **headers: str):
-        """Status and answer."""
-        context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        connection = HTTPSConnection(*self.place, context=context, timeout=PATIENCE_S)
-        given = {"Content-Type": "application/json", "Authorization": f"Bearer {self.key}"}
-        given |= {name.replace("_", "-"): value for name, value in headers.items()}
-        try:
-            connection.request(method, path, None if body is None else json.dumps(body), given)
-            assert connection.sock is not None
-            self.certificate = connection.sock.getpeercert(binary_form=True)
-            answer = connection.getresponse()
-            text = answer.read().decode(errors="replace")
-        finally:
-            connection.close()
-        return answer.status, json.loads(text) if "json" in answer.headers["content-type"] else text
 
 
 def test_share_link_survives_restart(served, tmp_path):
@@ -90,7 +60,7 @@ def test_attack_exceeding_link_rights(served):
     assert ann("POST", f"/v1/jobs/{started}/cancel", {})[0] == 403
     assert [(each.name, each.jobs) for each in client.page_shares()] == [("Ann", 0), ("Bob", 1), ("Cleo", 0)]
 
-    assert cleo("POST", "/v1/invite", {})[0] == 200
+    assert cleo("POST", "/v1/jobs/old/cancel", {})[0] != 403
     for visitor in (ann, bob, cleo):
         assert {visitor("POST", f"/v1/{path}", {"name": "x"})[0] for path in FORBIDDEN} == {403}
         assert visitor("POST", "/v1/jobs/old/on-end", {"tell": "touch x"})[0] == 403

@@ -221,3 +221,13 @@ def test_a_waiting_job_is_expected_after_those_ahead():
         ("behind 2 and 1 other job of a", 300),
         ("for a free slot", 10),
     ]
+
+
+def test_a_waiting_job_names_the_owners_of_the_jobs_ahead():
+    """The links of a member's device use one share."""
+    jobs = [
+        JobView(id=owner, name=owner, started=at, owner=owner, owner_id="a", has_tasks=True, elapsed_s=9, slots=not at)
+        for at, owner in enumerate(("Ann", "Bob", "Cleo"))
+    ]
+    waiting = [each.waiting for each in with_waiting(jobs, {}, 1, 0.0)]
+    assert waiting == ["", "behind Ann of Ann", "behind Bob and 1 other job of Bob and Ann"]

@@ -26,6 +26,7 @@ from meshwit.lang.argument_formatting import FRAME_LABELS
 from meshwit.outcome import Outcome
 from meshwit.peer.control.access import Access
 from meshwit.peer.control.api import JobsApi, PeerError
+from meshwit.peer.control.browser.grants import EVERY_LINK
 from meshwit.peer.control.job_control import ignore_event
 from meshwit.peer.control.job_results import result_views
 from meshwit.peer.control.job_views import FileView, ResultView
@@ -69,9 +70,9 @@ def archive_routes(jobs: JobsApi, access: Access) -> list[BaseRoute]:
         }
         return StreamingResponse(_stream(jobs, stem, files), headers=headers, media_type=ARCHIVE)
 
-    archive = DescribedRoute("/v1/jobs/{job}/archive", endpoint, "GET", form=None, action=endpoint)
+    archive = DescribedRoute("/v1/jobs/{job}/archive", endpoint, "GET", form=None, action=endpoint, grant=EVERY_LINK)
     archive.content_type = ARCHIVE
-    return [job_get_route("download", download, download), archive]
+    return [job_get_route("download", download, download, EVERY_LINK), archive]
 
 
 async def _list_files(jobs: JobsApi, job: str) -> tuple[str, list[ArchivedFile]]:

@@ -19,6 +19,7 @@ from meshwit.files.kept_folders import UPLOADS
 from meshwit.peer.cache.known_profiles import find_profiles
 from meshwit.peer.cache.upload_store import list_uploads, locate_uploads
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.browser.grants import find_visitor
 from meshwit.peer.control.json_routes import error_response
 from meshwit.workspace.paths import join_inside
 
@@ -28,8 +29,6 @@ FILE_BYTES_MIN: Final = 100_000
 """What a file or folder counts as at least, which limits their number."""
 SPARE_BYTES: Final = 10**9
 STALL_S: Final = 60.0
-GUEST_KEY: Final = "meshwit.guest"
-"""Holds a guest's name in the scope of a request."""
 
 
 def upload_folder(upload: str, guest: str) -> Path:
@@ -58,7 +57,8 @@ class BrowserUploads:
     async def receive(self, request: Request) -> Response:
         """Store the body under `?path=`."""
         try:
-            folder = upload_folder(request.path_params["upload"], request.scope.get(GUEST_KEY, ""))
+            visitor = find_visitor(request.scope)
+            folder = upload_folder(request.path_params["upload"], visitor.share.name if visitor else "")
             path, size = request.query_params.get("path", ""), int(request.headers.get("content-length", "-1"))
             file = join_inside(folder, os.fsencode(path))
             if size < 0 or "transfer-encoding" in request.headers:

@@ -11,6 +11,7 @@ from starlette.routing import BaseRoute
 
 from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import JobsApi, PeerError
+from meshwit.peer.control.browser.grants import EVERY_LINK, MANAGING, OBSERVING, SUBMITTING
 from meshwit.peer.control.json_routes import job_get_route, job_route, post_route
 from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.engine import JobEngine
@@ -50,11 +51,11 @@ class MeshItems:
     def routes(self) -> list[BaseRoute]:
         """Those of the control API."""
         return [
-            job_route("items", ItemQuery, MeshItems.list_items, self.list_items),
-            job_route("item-output", OutputQuery, MeshItems.read_output, self.read_output),
-            job_route("running-output", RunningQuery, LocalItems.read_running, self._local.read_running),
-            job_get_route("times", LocalItems.read_times, self._local.read_times),
-            job_route("steer-item", ItemChange, MeshItems.steer, self.steer),
+            job_route("items", ItemQuery, MeshItems.list_items, self.list_items, EVERY_LINK),
+            job_route("item-output", OutputQuery, MeshItems.read_output, self.read_output, EVERY_LINK),
+            job_route("running-output", RunningQuery, LocalItems.read_running, self._local.read_running, MANAGING),
+            job_get_route("times", LocalItems.read_times, self._local.read_times, OBSERVING),
+            job_route("steer-item", ItemChange, MeshItems.steer, self.steer, SUBMITTING),
             post_route("finish-tasks", FinishRequest, LastTasks.finish, self._last_tasks.finish),
         ]
 

@@ -14,7 +14,7 @@ from meshwit.events import FOR_CLUSTER, JobEvent, JobWaiting
 from meshwit.lang import compiled_script as ir
 from meshwit.model.display_text import one_line
 from meshwit.model.ids import PeerId
-from meshwit.model.job_options import TITLE_CHARS_MAX, JobOptions, JobTicket
+from meshwit.model.job_options import TITLE_CHARS_MAX, JobOptions, JobTicket, LinkedJob, limited_guest
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import JobRun, JobView, PeerError, Submission
@@ -70,22 +70,32 @@ class QueuedJobs(JobRequests):
 
     async def submit(self, asked: Submission, on_event: Callable[[JobEvent], None]) -> JobRun:
         """Start or schedule a job, within the limits of a guest. Raises PeerError."""
-        if not self._is_guest(asked.guest):
+        if not self._is_guest(asked):
             return await super().submit(asked, on_event)
         if asked.queue.every:
             raise PeerError(MeshRole.GUEST.refusal(Right.REPEAT))
         async with self._guest_turn:
-            await self._check_guest_limit(asked.guest)
+            await self._check_guest_limit(asked)
             return await super().submit(asked, on_event)
 
-    def _is_guest(self, guest: str) -> bool:
-        return bool(guest) or self._policy.role_of(self.engine.me) is MeshRole.GUEST
+    @property
+    def _is_guest_device(self) -> bool:
+        return self._policy.role_of(self.engine.me) is MeshRole.GUEST
 
-    async def _check_guest_limit(self, guest: str, resumed: str = "") -> None:
-        owner = self._policy.owner_of(JobTicket(self.engine.me, guest=guest)).id
-        own = [job for job in await self.jobs() if job.owner_id == owner and guest in ("", job.guest)]
+    def _is_guest(self, job: LinkedJob) -> bool:
+        return bool(limited_guest(job)) or self._is_guest_device
+
+    async def _check_guest_limit(self, asked: LinkedJob, resumed: str = "") -> None:
+        """A guest's device has one limit for itself and all its links. Elsewhere, each link has its own."""
+        owner = self._policy.owner_of(JobTicket(self.engine.me, guest=limited_guest(asked))).id
+        own = [
+            job
+            for job in await self.jobs()
+            if job.owner_id == owner and (self._is_guest_device or limited_guest(job) == asked.guest)
+        ]
         if sum(job.state in UNFINISHED and not job.interactive and job.id != resumed for job in own) >= GUEST_JOBS_MAX:
-            raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs", "wait for one, or cancel it")
+            scope = ", counting those of this device and all its links" if self._is_guest_device else ""
+            raise PeerError(f"a guest may have {GUEST_JOBS_MAX} unfinished jobs{scope}", "wait for one, or cancel it")
 
     def _specify(self, asked: Submission, compiled: ir.CompiledScript) -> tuple[JobSpec, Sequence[Buffer]]:
         assert self.engine.replicated is not None
@@ -98,6 +108,7 @@ class QueuedJobs(JobRequests):
             safety=Safety(asked.keep_s, asked.standbys, asked.delivery),
             queue=asked.queue,
             guest=asked.guest,
+            full_access=asked.full_access,
         )
 
     def _start(
@@ -128,7 +139,9 @@ class QueuedJobs(JobRequests):
     ) -> JobRun:
         options = asked.queue
         if options.after:
-            options = msgspec.structs.replace(options, after=await self._resolve_after(options.after, asked.guest))
+            options = msgspec.structs.replace(
+                options, after=await self._resolve_after(options.after, limited_guest(asked))
+            )
         if asked.delivery is not None and asked.surroundings is not None:
             terms = await self.deliveries.folders.add_software(asked.delivery, asked.surroundings.variables)
             asked = msgspec.structs.replace(asked, delivery=terms)
@@ -169,7 +182,8 @@ class QueuedJobs(JobRequests):
         for view in sorted(views, key=lambda view: -view.started):
             device = view.submitter_id or devices.get(view.submitter, "")
             ticket = self._policy.current(
-                view.id, JobTicket(device, view.started, view.title, view.priority, view.guest)
+                view.id,
+                JobTicket(device, view.started, view.title, view.priority, view.guest, full_access=view.full_access),
             )
             if self._policy.may_see(self.engine.me, ticket):
                 owned.append(self._with_owner(view, ticket, tasks[view.id]))
@@ -196,7 +210,7 @@ class QueuedJobs(JobRequests):
             title=one_line(ticket.title, TITLE_CHARS_MAX),
             priority=ticket.priority,
             submitter_id=ticket.device,
-            owner=one_line(ticket.guest or owner.name or view.submitter, TITLE_CHARS_MAX),
+            owner=one_line(limited_guest(ticket) or owner.name or view.submitter, TITLE_CHARS_MAX),
             owner_id=owner.id,
             may_steer=self._policy.may_steer(self.engine.me, ticket, leads=leads),
             slots=slots if view.state in UNFINISHED else 0,
@@ -285,7 +299,7 @@ class QueuedJobs(JobRequests):
         leaders, before, ticket = self.engine.leader_service, job.waiting, job.ticket or JobTicket(self.engine.me)
         await leaders.update_waiting(job)
         is_own = ticket.device == self.engine.me or self.engine.mesh.is_own(PeerId(ticket.device))
-        if job.waiting.startswith(FOR_CLUSTER) and (ticket.guest or not is_own):
+        if job.waiting.startswith(FOR_CLUSTER) and (limited_guest(ticket) or not is_own):
             leaders.withhold_clusters(job)
         elif job.waiting not in ("", before):
             job.publish(JobWaiting(job.waiting, at=time.time() - job.started))
@@ -335,16 +349,16 @@ class QueuedJobs(JobRequests):
         ticket = self.known_jobs.ticket(job)
         if ticket is None and not self.scheduled.is_waiting(job):
             view = next((view for view in await self.jobs(job) if view.id == job and not view.program), None)
-            if view is not None and self._is_guest(view.guest):
-                await self._check_guest_limit(view.guest, job)
+            if view is not None and self._is_guest(view):
+                await self._check_guest_limit(view, job)
             if view is not None and await self._remote_resume.forward(job, view.submitter_id, again, items):
                 return job
         if ticket is not None and await self._is_better_at_home(job):
             await self._remote_resume.forward(job, ticket.device, again, items)
             return job
-        if ticket is not None and self._is_guest(ticket.guest):
+        if ticket is not None and self._is_guest(ticket):
             async with self._guest_turn:
-                await self._check_guest_limit(ticket.guest, job)
+                await self._check_guest_limit(ticket, job)
                 return await super().resume(job, again, items)
         if not self.scheduled.is_waiting(job) or ticket is not None:
             return await super().resume(job, again, items)

@@ -297,6 +297,7 @@ class ScheduledJobs:
             title=ticket.title,
             priority=ticket.priority,
             guest=ticket.guest,
+            full_access=ticket.full_access,
             plan=name,
         )
         spec = self._replicated.adapt_to_installed(spec)

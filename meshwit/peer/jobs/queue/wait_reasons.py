@@ -51,10 +51,10 @@ def with_waiting(jobs: Sequence[JobView], slots_max: Mapping[str, int], busy_slo
             )
             if not job.interactive and any(each.slots for each in ahead):
                 more = f" and {count_text(len(ahead) - 1, 'other job')}" if len(ahead) > 1 else ""
-                reason, wait_s = (
-                    f"behind {ahead[-1].label}{more} of {job.owner}",
-                    _drain_s(ahead, earlier_s),
-                )
+                owners = " and ".join(
+                    dict.fromkeys(each.owner for each in reversed(ahead))
+                )  # links use their host's share
+                reason, wait_s = f"behind {ahead[-1].label}{more} of {owners}", _drain_s(ahead, earlier_s)
             elif limit and used >= limit:
                 reason, wait_s = f"for one of the {count_text(limit, 'slot')} that {job.owner} may use", next_slot_s
             elif busy_slots:

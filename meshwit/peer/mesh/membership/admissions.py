@@ -86,6 +86,8 @@ class Admissions:
     ) -> None:
         self.pass_on: Callable[[PeerId], bytes] = lambda _issuer: b""
         """See `Admitter`."""
+        self.on_admitted: Callable[[Admit], None] = lambda _admitted: None
+        self.list_revoked_tokens: Callable[[], frozenset[str]] = frozenset
         self._roles = roles
         self._keeper = keeper
         self._taken = taken
@@ -208,6 +210,7 @@ class Admissions:
                 self._notify("pending", f"{name} asks to join: {words}")
             case Admit(certificate=certificate, way=way, host=host):
                 self._admitted_at = time.monotonic()
+                self.on_admitted(effect)
                 self._notify("admitted", f"{certificate.name} is admitted {_HOW[way]}")
                 if host is not None:
                     self._on_own(certificate.id, host)
@@ -221,4 +224,10 @@ class Admissions:
                 assert_never(effect)
 
     def _handout(self, joiner: PeerId) -> Handout:
-        return Handout(self._keeper.membership, tuple(self._addresses()), frozenset(self._taken(joiner)), self._roles())
+        return Handout(
+            self._keeper.membership,
+            tuple(self._addresses()),
+            frozenset(self._taken(joiner)),
+            self._roles(),
+            self.list_revoked_tokens(),
+        )

@@ -1,0 +1,86 @@
+"""Revoke a token once a device that it admitted is expelled, which could otherwise return as a new one. Core.
+
+Certificates do not say how a device was admitted. So the admitting peer publishes each admission as a record.
+Releases up to 0.1.3 neither publish nor read these records.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+from collections.abc import Collection, Iterator
+from typing import Final
+
+import msgspec
+
+from meshwit.model.ids import PeerId
+from meshwit.model.signed_records import content_topic
+from meshwit.peer.bulletin.replica import BulletinReplica, payload_of
+from meshwit.peer.people.mesh_policy import MeshPolicy
+from meshwit.peer.trust.certificates import CertificateKind
+from meshwit.peer.trust.join_effects import Admit
+from meshwit.peer.trust.join_tokens import HOURS_MAX
+from meshwit.peer.trust.role_table import valid_until
+
+KIND: Final = "admission"
+_LIFETIME_MAX_S: Final = HOURS_MAX * 3600
+_DATE_MAX_S: Final = 2**33
+"""Dates come from other devices' clocks, and later ones cannot be formatted on every system."""
+
+
+class AdmissionRecord(msgspec.Struct, frozen=True):
+    """How a device was admitted: with the token of this id, or without one."""
+
+    device: PeerId
+    token: str = ""
+    token_expires_at: int = 0
+
+
+class TokenRevocations:
+    """Reads and posts the bulletin's records of admissions. `now` is in seconds since 1970."""
+
+    def __init__(self, replica: BulletinReplica, policy: MeshPolicy) -> None:
+        self._replica, self._policy = replica, policy
+
+    def record(self, admitted: Admit, now: float) -> None:
+        """Note how this peer has admitted a device."""
+        token, device = admitted.token, admitted.certificate.id
+        record = AdmissionRecord(device, token.id, token.expires_at) if token else AdmissionRecord(device)
+        payload = msgspec.msgpack.encode(record)
+        with contextlib.suppress(ValueError):  # no room: a removal then says that the token is unknown
+            self._replica.publish(content_topic(KIND, payload), payload, now, valid_until(admitted.chain))
+
+    def list_revoked(self) -> frozenset[str]:
+        """The ids of the tokens that admit nobody any more."""
+        return frozenset(each.token for each in self._find(self._policy.expelled()) if each.token)
+
+    def describe(self, expelled: Collection[PeerId], members: Collection[PeerId], now: float) -> Iterator[str]:
+        """Say whether the tokens that admitted these devices can admit them again, through the other `members`."""
+        records = self._find(expelled)
+        if (until := max((each.token_expires_at for each in records), default=0)) > now:
+            yield "the token with which they joined is revoked, so make a new one for others who still need it"
+            if older := sorted(self._policy.name_of(each) for each in members if not self._revokes_tokens(each)):
+                yield f"but it still works until {_format_date(until)} unless you update meshwit on {', '.join(older)}"
+        unrecorded = set(expelled) - {each.device for each in records}
+        if (until := max(map(self._bound_expiry, unrecorded), default=0)) > now:
+            yield (
+                "an older release admitted them, so if they have a token, it is not revoked: "
+                f"it admits them again until it expires, at the latest on {_format_date(until)}"
+            )
+
+    def _find(self, devices: Collection[PeerId]) -> list[AdmissionRecord]:
+        records = (payload_of(each, AdmissionRecord) for each in self._replica.records(KIND)) if devices else ()
+        return [each for each in records if each is not None and each.device in devices]
+
+    def _revokes_tokens(self, device: PeerId) -> bool:
+        return device in self._policy.devices and self._policy.devices[device].revokes_tokens
+
+    def _bound_expiry(self, device: PeerId) -> int:
+        """When any token that may have admitted a device has expired; 0 if it needed none."""
+        chain = self._policy.chains.get(device, ())
+        is_invited = len(chain) > 1 and chain[-1].kind is CertificateKind.MEMBER and not valid_until(chain)
+        return chain[-1].issued_at + _LIFETIME_MAX_S if is_invited else 0
+
+
+def _format_date(seconds: int) -> str:
+    return datetime.date.fromtimestamp(min(seconds, _DATE_MAX_S)).isoformat()
