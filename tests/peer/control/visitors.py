@@ -36,4 +36,5 @@ class Visitor:
         with contextlib.closing(connection):
             connection.request(method, path, body if isinstance(body, bytes | None) else json.dumps(body), given)
             self.certificate = connection.sock.getpeercert(binary_form=True)
-            yield connection.getresponse()
+            with connection.getresponse() as answer:
+                yield answer

@@ -68,7 +68,8 @@ def status_on_loopback(port: int, token: str, route, job: str) -> int:
     with contextlib.closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
         headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}", **headers}
         connection.request(method, path, body, headers)
-        return connection.getresponse().status
+        with connection.getresponse() as answer:
+            return answer.status
 
 
 def note_applications(monkeypatch) -> list:
