@@ -45,8 +45,14 @@ ONE_VERSION: Final = (
     "meshwit.pycall.",
 )
 """Modules whose messages go between processes of one version."""
-NOT_MESSAGES: Final = ("meshwit.codec._LONG_TUPLES", "meshwit.long_messages ")
-"""Decoders with which f2d1104 read ordinary values in chunks; they define no format of their own."""
+NOT_MESSAGES: Final = (
+    "meshwit.codec._LONG_TUPLES",
+    "meshwit.long_messages ",
+    "meshwit.peer.control.shared_access dict[",
+    "meshwit.peer.control.shared_page dict[",
+)
+"""Decoders of releases that define no format of their own. With the first two, f2d1104 read ordinary values in chunks.
+The others read a link's request as any JSON object, before its route read it in the form that is listed for it."""
 DEFAULT: Final = " ="
 ROUTE: Final = "/v1/"
 WHOLE: Final = "whole"
