@@ -61,6 +61,7 @@ class ScriptType:
             checker warns of it. For other types it is an error of the script.
         media: values are blobs, or like them: a result of this type is written to a file.
         holds_any: parts of its values have no declared type, so `adopt` cannot convert them all.
+        is_immutable: no code can change its values, so calls share them.
     """
 
     name: str = ""
@@ -77,6 +78,7 @@ class ScriptType:
     media: bool = False
     fails_late: bool = False
     holds_any: bool = False
+    is_immutable: bool = False
 
     def holds(self, value: object) -> bool:
         """True if `value` is a value of this type as it is."""

@@ -48,7 +48,24 @@ _BASES: Final[dict[type, Callable[[Any], object]]] = {
 """For each class, the function that turns its instances and those of its subclasses into script values."""
 _NUMPY_NUMBERS: Final = frozenset(("float64", "float32", "int64", "int32"))
 _GAPS: Final = frozenset(("NaTType", "NAType", "MaskedConstant"))
-_UNCHANGED: Final = SCALAR_TYPES | {bytes, memoryview, uuid.UUID, Blob}
+IMMUTABLE_TYPES: Final = SCALAR_TYPES | {bytes, memoryview, uuid.UUID, Blob}
+"""The classes whose values need neither conversion nor copying."""
+
+
+def are_immutable(values: Iterable[Any]) -> bool:
+    """Whether all values are of `IMMUTABLE_TYPES`."""
+    return IMMUTABLE_TYPES.issuperset(map(type, values))
+
+
+def are_flat(items: Iterable[Any], kinds: Set[type]) -> bool:
+    """Whether items of these classes are all immutable, or all tuples of immutable values."""
+    return kinds <= IMMUTABLE_TYPES or (kinds == {tuple} and are_immutable(chain.from_iterable(items)))
+
+
+def check_nesting(subject: str, depth: int, collections: int) -> None:
+    """Raise ValueError for a value that is too deep, or has too many collections, to be sent."""
+    if depth > DEPTH_MAX or collections > ITEMS_MAX:
+        raise ValueError(f"{subject} is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
 
 
 def find_wire_type(kind: type) -> WireType | None:
@@ -65,7 +82,7 @@ def is_instance(value: object, name: str) -> bool:
 def convert_scalar(value: Any) -> Any:
     """Return the script value for a number, string, date or the like; any other value unchanged."""
     kind = type(value)
-    if kind in _UNCHANGED or kind is list or kind is dict or kind is tuple:
+    if kind in IMMUTABLE_TYPES or kind is list or kind is dict or kind is tuple:
         return value
     if kind.__name__ in _NUMPY_NUMBERS and kind.__module__ == "numpy":  # the usual case, in a tenth of the time
         return value.item()
@@ -101,7 +118,7 @@ def _convert_numpy_scalar(value: Any) -> Any:
             raise ValueError(f"{exact} is beyond the range of dates and time spans")
         if value != exact:
             _warn_of_nanoseconds()
-    return plain if type(plain := value.item()) in _UNCHANGED else value
+    return plain if type(plain := value.item()) in IMMUTABLE_TYPES else value
 
 
 def _microseconds(value: Any) -> str:
@@ -217,7 +234,7 @@ class DeepConversion:
     def convert(self, value: Any, depth: int = 0) -> Any:
         """Return the script value. Raises ValueError."""
         kind = type(value)
-        if kind in _UNCHANGED:
+        if kind in IMMUTABLE_TYPES:
             return value
         if kind is list:
             return self._convert_items(value, depth)
@@ -253,13 +270,12 @@ class DeepConversion:
 
     def _convert_items(self, items: Sequence[Any], depth: int) -> list[Any]:
         kinds = set(map(type, items))
-        if kinds <= _UNCHANGED or (kinds == {tuple} and are_plain(chain.from_iterable(items))):
+        if are_flat(items, kinds):
             return list(items)
         if kinds == {dict} and are_plain_maps(items):
             return list(map(dict.copy, items))
         self._count += 1
-        if depth > DEPTH_MAX or self._count > ITEMS_MAX:
-            raise ValueError(f"the value is nested deeper than {DEPTH_MAX}, or has over {ITEMS_MAX:,} collections")
+        check_nesting("the value", depth, self._count)
         return [self.convert(item, depth + 1) for item in items]
 
 

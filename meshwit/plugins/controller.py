@@ -45,6 +45,7 @@ class Declared(msgspec.Struct, frozen=True):
     clause: bool = False
     prepare: Callable[..., Sequence[Any]] | None = None
     copy_arguments: bool = True
+    calls_function: bool = False
 
 
 @overload
@@ -82,6 +83,7 @@ def activity(
     work: Callable[..., float] | None = None,
     benchmark: Callable[[], Sequence[Any]] | None = None,
     copy_arguments: bool = True,
+    calls_function: bool = False,
 ) -> Callable[[F], F]: ...
 def activity(function: Any = None, /, **options: Any) -> Any:
     """Makes a method an activity.
@@ -119,12 +121,14 @@ def activity(function: Any = None, /, **options: Any) -> Any:
                 has the type of its items;
             work: takes the arguments, and estimates the work of one call in any unit, to start long calls first;
             benchmark: gives the arguments of one standard call, to measure a device;
-            copy_arguments: False promises that it never changes its arguments, so that calls can share them.
+            copy_arguments: False promises that it never changes its arguments, so that calls can share them;
+            calls_function: reserved for the Python controller. It returns the result of any function, which a Python
+                caller gets unconverted.
     """
 
     def note(method: F) -> F:
         given = dict(options)
-        keys = "name", "aliases", "operator", "work", "benchmark", "prepare", "copy_arguments"
+        keys = "name", "aliases", "operator", "work", "benchmark", "prepare", "copy_arguments", "calls_function"
         own = {key: given.pop(key) for key in keys if key in given}
         method.__activity__ = Declared(properties=given, **own)  # type: ignore[attr-defined]
         return method
@@ -215,6 +219,7 @@ class Implementation(msgspec.Struct, frozen=True):
     benchmark: Callable[[], Sequence[Any]] | None = None
     prepare: Callable[..., Sequence[Any]] | None = None
     copy_arguments: bool = True
+    calls_function: bool = False
 
     @property
     def takes_context(self) -> bool:
@@ -271,7 +276,14 @@ def read_controller(
         required.setdefault(name, []).extend((note.properties.get("requires", ""), *expressions_of(method)))
         index = len(made.forms) - 1
         implementations[name, index] = Implementation(
-            method, context_at, form.returns, note.work, note.benchmark, note.prepare, note.copy_arguments
+            method,
+            context_at,
+            form.returns,
+            note.work,
+            note.benchmark,
+            note.prepare,
+            note.copy_arguments,
+            note.calls_function,
         )
         aliases.update(dict.fromkeys(note.aliases, name))
         if note.operator:

@@ -7,14 +7,17 @@ import different code, so both compare what is installed with what the peer foun
 from __future__ import annotations
 
 import hashlib
+import math
 import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from importlib import metadata
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.builds import PackageFile, name_build, read_contents
 
 GROUP = "meshwit.controllers"
@@ -22,6 +25,9 @@ GROUP = "meshwit.controllers"
 RESTART_ADVICE: Final = ": restart the peer"
 _PAUSE_PER_CHECK: Final = 10
 """A `ChangeCheck` pauses this many times as long as it took. Lower slows short steps of a package with many files."""
+_LOOK_EVERY_S: Final = 0.2
+_PAUSE_PER_LOOK: Final = 100
+"""While a step runs, looking for changed files takes at most a hundredth of its time."""
 _BEGUN_MAX: Final = 1000
 """Pairs of a job and a package that a `ChangeCheck` remembers."""
 
@@ -145,12 +151,47 @@ def first_package_change(references: Iterable[str], packages: Mapping[str, Contr
     )
 
 
+class _PacedLook:
+    """Looks for a change, but after finding none pauses `pause_per_look` times as long, and at least `pause_min_s`."""
+
+    def __init__(self, look: Callable[[], str], pause_per_look: float, pause_min_s: float = 0.0) -> None:
+        self._look, self._pause_per_look, self._pause_min_s = look, pause_per_look, pause_min_s
+        self.due = time.monotonic() + pause_min_s
+
+    def __call__(self) -> str:
+        if time.monotonic() < self.due:
+            return ""
+        began = time.thread_time()
+        if not (change := self._look()):
+            self.due = time.monotonic() + max(self._pause_min_s, (time.thread_time() - began) * self._pause_per_look)
+        return change
+
+
+def with_change_warning(compute: Callable[[Any], Any], packages: Sequence[ControllerPackage]) -> Callable[[Any], Any]:
+    """Warn once if a file of these packages changes while a step runs. It may be a mere log, so the step goes on."""
+    if not packages:
+        return compute
+    files = [each for package in packages for each in package.contents]
+    look = _PacedLook(
+        lambda: next((each.name for each in files if each.has_changed()), ""), _PAUSE_PER_LOOK, _LOOK_EVERY_S
+    )
+
+    def run(item: Any) -> Any:
+        value = compute(item)
+        if changed := look():
+            look.due = math.inf
+            warn("file-edited", "it changed while the job ran, so results may come from either version", changed)
+        return value
+
+    return run
+
+
 class ChangeCheck:
     """Looks for changed packages before every job and step, in a bounded part of the time."""
 
     def __init__(self, packages: Mapping[str, ControllerPackage]) -> None:
         self._packages = packages
-        self._trusted_until: dict[tuple[str, bool], float] = {}
+        self._looks: dict[tuple[str, bool], _PacedLook] = {}
         self._begun: dict[tuple[str, str], None] = {}
 
     def __call__(self, references: Iterable[str], job: str) -> str:
@@ -169,12 +210,10 @@ class ChangeCheck:
         return ""
 
     def _look(self, name: str, *, with_data: bool) -> str:
-        if time.monotonic() < self._trusted_until.get((name, with_data), 0.0):
-            return ""
-        began = time.thread_time()
-        if not (change := describe_change(self._packages[name], with_data=with_data)):
-            self._trusted_until[name, with_data] = time.monotonic() + (time.thread_time() - began) * _PAUSE_PER_CHECK
-        return change
+        if (name, with_data) not in self._looks:
+            look = partial(describe_change, self._packages[name], with_data=with_data)
+            self._looks[name, with_data] = _PacedLook(look, _PAUSE_PER_CHECK)
+        return self._looks[name, with_data]()
 
 
 def _current_metadata(package: ControllerPackage) -> ControllerPackage | None:

@@ -53,7 +53,7 @@ _chained_results: Final = ChainedResults()
 class Python(Controller):
     """Functions of Python packages that the owner of a device allows to be called."""
 
-    @activity(requires="python.functions")
+    @activity(requires="python.functions", calls_function=True)
     def Call(
         self, context: Context, function: String, arguments: Array | None = None, named: Object | None = None
     ) -> Object:

@@ -82,9 +82,12 @@ class Registry:
         activities = [one for part in parts.values() for one in part.activities]
         operators = [one for part in parts.values() for one in part.operators]
         aliases: dict[str, str] = {}
-        for part in parts.values():
+        immutable = {kind.name for kind in types if kind.is_immutable}
+        for reference, part in parts.items():
             aliases |= part.aliases
             self.implementations |= part.implementations
+            if not reference.startswith(OWN):
+                self._protect_arguments(part, immutable)
         for kind in types:
             if kind.collection:
                 self._add_collection(kind, activities)
@@ -102,6 +105,17 @@ class Registry:
                 kind.learn_field_types(self.offer.types)
         if packages is None:  # discovery names the packages, so the caller has chosen these controllers
             self.offer.controllers = dict(self.controllers)
+
+    def _protect_arguments(self, part: _Part, immutable: Container[str]) -> None:
+        for activity in part.activities:
+            for index, form in enumerate(activity.forms):
+                if not isinstance((code := part.implementations[activity.name, index]).function, type):  # a constructor
+                    self.implementations[activity.name, index] = protect_arguments(code, form, immutable)
+
+    def is_foreign(self, activity: Activity) -> bool:
+        """Whether an activity runs code that meshwit does not ship."""
+        code = self.implementations.get((activity.name, 0))
+        return not activity.controller.startswith(OWN) or (code is not None and code.calls_function)
 
     def _inline_function(self, name: str, code: Implementation) -> Callable[..., Any]:
         """The function of an inline or light activity, with its context bound and a third party's result checked.
@@ -267,10 +281,6 @@ def untyped_text(reference: str, types: Mapping[str, str]) -> str:
 def _read(controller: Controller, known: Container[int]) -> _Part:
     """Read a controller; `known` are ids of types that others have. Raises TypeError."""
     activities, implementations, aliases, symbols = read_controller(controller)
-    if not reference_of(controller).startswith(OWN):
-        for one in activities:
-            for index, form in enumerate(one.forms):
-                implementations[one.name, index] = protect_arguments(implementations[one.name, index], form)
     types = list(controller.types)
     for kind in _records_of(controller):
         if id(kind) not in known and kind not in types:

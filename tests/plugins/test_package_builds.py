@@ -11,10 +11,9 @@ from importlib import metadata
 import pytest
 
 from meshwit.model.activity_warnings import collect_warnings
-from meshwit.peer.exec.task_wrappers import with_change_warning
 from meshwit.peer.monitors.install_watch import InstallWatch
 from meshwit.plugins.builds import LARGE_BYTES, builds_differ
-from meshwit.plugins.packages import ChangeCheck, describe_change, installed_packages
+from meshwit.plugins.packages import ChangeCheck, describe_change, installed_packages, with_change_warning
 from meshwit.plugins.wheels import packages_in
 from tests.environments.packages import publish, uv
 
@@ -143,8 +142,8 @@ def test_a_job_may_write_to_the_data_of_its_package_but_not_to_its_code(tmp_path
 
 
 def test_a_step_warns_once_of_a_file_that_changes_under_it(tmp_path, monkeypatch):
-    monkeypatch.setattr("meshwit.peer.exec.task_wrappers._LOOK_EVERY_S", 0)
-    monkeypatch.setattr("meshwit.peer.exec.task_wrappers._PAUSE_PER_LOOK", 0)
+    monkeypatch.setattr("meshwit.plugins.packages._LOOK_EVERY_S", 0)
+    monkeypatch.setattr("meshwit.plugins.packages._PAUSE_PER_LOOK", 0)
     site = lay_out(tmp_path / "site", FILES)
     run = with_change_warning(str, [read(site)])
     with collect_warnings() as warnings:

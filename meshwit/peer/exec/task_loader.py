@@ -32,11 +32,17 @@ from meshwit.peer.exec.dedicated.sandbox_blobs import LayeredStore
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_threads import THREADS
-from meshwit.peer.exec.task_wrappers import load_wrapped, with_change_warning
+from meshwit.peer.exec.task_wrappers import load_wrapped
 from meshwit.plugins.argument_copies import expect_copies
 from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
-from meshwit.plugins.packages import ControllerPackage, are_compatible, first_package_change, package_of
+from meshwit.plugins.packages import (
+    ControllerPackage,
+    are_compatible,
+    first_package_change,
+    package_of,
+    with_change_warning,
+)
 from meshwit.plugins.registry import Registry, load_controller
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.call_loading import CallLoading
@@ -307,7 +313,7 @@ class WorkerEnvironment(Codec):
                 context.is_effect, context.reads_one_file = declared.effect, bool(declared.reads)
                 return inner(*values[:at], context, *values[at:])
 
-        if code.returns is None or (context.for_program and activity == "Python.Call"):  # a caller takes any value
+        if code.returns is None or (context.for_program and code.calls_function):  # a caller takes any value
             return function
         adopt, blobs = self.registry.offer.types[code.returns].adopt, self._blobs
         finished = function

@@ -39,6 +39,8 @@ def _digits(value: Any) -> Any:
 class IntegerType(ScriptType):
     """Integers in an inclusive range."""
 
+    is_immutable = True
+
     def __init__(self, name: str, low: int, high: int, widens_from: str = "") -> None:
         self.name = name
         self.low = low
@@ -89,6 +91,8 @@ class IntegerType(ScriptType):
 
 class FloatingType(ScriptType):
     """Binary floating point of 32 or 64 bits."""
+
+    is_immutable = True
 
     def __init__(self, name: str, bits: int, widens_from: str) -> None:
         self.name = name
@@ -165,6 +169,7 @@ class DecimalType(ScriptType):
     """Decimal numbers of 28 digits, for example for money."""
 
     name = "Decimal"
+    is_immutable = True
     widens_from = frozenset(["Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"])
     literal_forms = "a number"
 

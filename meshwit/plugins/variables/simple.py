@@ -26,6 +26,7 @@ class BoolType(ScriptType):
     """`true` or `false`."""
 
     name = "Bool"
+    is_immutable = True
     aliases = ("Boolean",)
     literal_forms = "true or false"
 
@@ -43,6 +44,7 @@ class StringType(ScriptType):
     """Text."""
 
     name = "String"
+    is_immutable = True
     element = "String"
     literal_forms = 'text in double quotes, "..."'
     members = {"Length": Member("Int", len)}
@@ -63,6 +65,7 @@ class GuidType(ScriptType):
     """A 128-bit identifier."""
 
     name = "Guid"
+    is_immutable = True
     literal_forms = 'a string such as "0f8fad5b-d9cb-469f-a165-70867728950e"'
 
     def holds(self, value: object) -> bool:
@@ -218,6 +221,7 @@ class BlobType(ScriptType):
     """Bytes stored by the mesh. `media_prefix` restricts it to one kind, such as images."""
 
     name = "Blob"
+    is_immutable = True
     literal_forms = "a file's path on the command line"
     media = True
     media_prefix = ""

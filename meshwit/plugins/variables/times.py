@@ -71,6 +71,7 @@ _WITHOUT_OFFSET = Member("DateTime", lambda value: value.replace(tzinfo=None))
 class DateTimeType(ScriptType):
     """A date and time without (DateTime) or with (DateTimeOffset) its offset from UTC."""
 
+    is_immutable = True
     fails_late = True
 
     def __init__(self, name: str, *, offset: bool) -> None:
@@ -103,6 +104,7 @@ class TimeSpanType(ScriptType):
     """A length of time, to the microsecond."""
 
     name = "TimeSpan"
+    is_immutable = True
     fails_late = True
     literal_forms = '"6:12:14" or "1.06:12:14"'
     members = {

@@ -11,9 +11,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from meshwit.files.eviction import DAY_S
 from meshwit.workspace.copies.placeholders import OLD_ACCESS_NS
 
-CLEANED_AGE_NS: Final = 24 * 3600 * 10**9
+CLEANED_AGE_NS: Final = DAY_S * 10**9
 """Cleaners leave younger files alone. With less, more of the files that runs delete themselves would cause a repeat."""
 
 
