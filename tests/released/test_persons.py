@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -105,3 +106,44 @@ def test_an_older_peer_joins_with_a_role_and_is_held_to_it(released: Path, tmp_p
         assert "a viewer may not submit jobs" in old.run("run", str(script)).stderr
         assert bool(old.run("expel", "den", "--yes").returncode) is knows_roles
         assert den.asked("people")["people"][0]["role"] == "admin"
+
+
+THROUGH_LINK = """
+import json, ssl, sys, urllib.request
+
+address, _, key = sys.argv[1].partition("/page/#code=")
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+request = urllib.request.Request(f"{address}/v1/start", sys.argv[2].encode(), headers)
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+print(json.load(opener.open(request)))
+"""
+
+
+@pytest.mark.long
+def test_an_older_peer_works_for_a_link_but_runs_no_program_of_it(released: Path, tmp_path: Path) -> None:
+    if released.name == "2eb2695":
+        skip_as_not_applicable("it knows neither owners nor programs")
+    require_netlab()
+    (folder := tmp_path / "work").mkdir()
+    mark = tmp_path / "ran.txt"
+    with members(tmp_path, {"den": TODAY, "old": released}) as (den, old):
+        den.up("--new", "--slots", "1")
+        den.wait_until_up()
+        token = den.asked("invite", "--token", "--mine")["text"]
+        old.up("--slots", "1", "--functions", "math", "--mine", "--invite", token)
+        wait_for(lambda: own(den) == own(old) == {"den", "old"}, "both are one person's", den, old)
+        link = den.asked("dashboard", "--share", "phone", "--may", "all")["address"]
+
+        def run(call: str) -> str:
+            text = f"Job:Main() {{ Return(Grid.ForEach(i in [1, 4, 9]) => {call}); }}"
+            arguments = [sys.executable, "-c", THROUGH_LINK, link, json.dumps({"text": text, "folder": str(folder)})]
+            with den.popen(arguments, stdout=subprocess.PIPE, text=True) as request:
+                job = request.communicate(timeout=90)[0].strip()
+            wait_for(lambda: den.job(job)["state"] in ("completed", "failed"), "the job has ended", den, old)
+            return den.job(job)["state"]
+
+        assert run('Python.Call("math:sqrt", [i])') == "completed", "only the older peer allows that package"
+        assert run(f'Program.Run("echo ran > {mark}")') == "failed"
+        assert not mark.exists()
