@@ -376,6 +376,8 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         command, folder: set only if this job was asked for. The device that runs an attached command knows them,
             and so do its owner's devices if the job's folder was sent ahead.
         protection: whether it can end without its submitter, which leads it: `protected: …` or `not protected…`.
+        file_notes: about files that its delivery did not replace, and those of a losing term. Set only on the
+            submitter's device, if this job was asked for.
     """
 
     id: str = ""
@@ -423,6 +425,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     protection: str = ""
     command: str = ""
     folder: str = ""
+    file_notes: list[str] = []
 
     @property
     def label(self) -> str:
