@@ -75,8 +75,7 @@ def write_folder(client: ControlClient, view: JobView, options: ResultOptions) -
     except PeerError:  # its results have expired, which the report says
         return
     if has_folder:
-        job = write_results(client, view, options.given_out, fetches=False, quiet=options.quiet)
-        find_delivery(job.terms.kind).report(job, as_json=options.as_json)
+        write_results(client, view, options.given_out, fetches=False, quiet=options.quiet)
 
 
 def write_results(client: ControlClient, view: JobView, out: Path | None, *, fetches: bool, quiet: bool) -> RecordedJob:

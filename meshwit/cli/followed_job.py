@@ -19,6 +19,7 @@ from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.output.watching import RecentEventFilter, make_watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_job import check_names, report_peer_errors
+from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
@@ -27,14 +28,16 @@ from meshwit.client.jobs.job_names import check_kept, local_job_folder
 from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.report import build_report
 from meshwit.client.jobs.result_files import ResultOwner
-from meshwit.client.jobs.results import collect
+from meshwit.client.jobs.results import JobResults, collect, describe_conflicts
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.compiled_script import Block, CheckedJob, CompiledScript
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.model.delivery import JobKind
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.views import UNFINISHED
+from meshwit.peer.control.views import SCHEDULED, UNFINISHED
+from meshwit.peer.delivery.file_notes import read_notes
+from meshwit.peer.delivery.messages import delivery_folder
 from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0
@@ -83,7 +86,7 @@ def follow_attached(
 def _follow(
     client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, resumed: bool, ambiguity: str
 ) -> ExitCode:
-    began = time.monotonic()
+    began, asked_at = time.monotonic(), time.time()
     with ExitStack() as stack:
         with make_watcher(options) as shown, Interrupts() as interrupts, report_peer_errors():
             watching = Incidents(RecentEventFilter(shown, view.elapsed_s))
@@ -107,14 +110,30 @@ def _follow(
         if view.kind == JobKind.SCRIPT and not view.program and outcome.state is not JobState.HELD:
             write_folder(client, view, options)
         job = script.job or _placeholder_script(view.name, outcome)
-        results = collect(
-            outcome, job, script.compiled.offer.types, options.out, options.only, ResultOwner(view.id, view.label)
-        )
+        # Whoever names a folder asks for this job's files there, whatever it holds by then.
+        since = asked_at if options.given_out is not None else _find_start(client, view)
+        owner = ResultOwner(view.id, view.label, since)
+        results = collect(outcome, job, script.compiled.offer.types, options.out, options.only, owner)
+        _report_delivery(client, view, results)
         if options.given_out is not None and not (options.only or results.errors):
             accept_as_delivered(client, view, quiet=options.quiet)
     since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0
     report = build_report(outcome, watching, folder, results, view.elapsed_s + since_s, view.id)
     return print_report(report, script.compiled, job, options)
+
+
+def _find_start(client: ControlClient, view: JobView) -> float:
+    """A job that was still scheduled has begun since."""
+    views = client.jobs_like(view.id) if view.state == SCHEDULED else ()
+    return max(one.started for one in (view, *views))
+
+
+def _report_delivery(client: ControlClient, view: JobView, results: JobResults) -> None:
+    """Print the notes of a delivery to this device, except those that the report of the results repeats."""
+    repeated = set(describe_conflicts(results, Path.cwd()))
+    for note in read_notes(delivery_folder(client.folder, view.id)) if view.kind else ():
+        if note not in repeated:
+            console.say(f"warning: {note}")
 
 
 def _report_kept_progress(view: JobView, compiled: CompiledScript) -> str:

@@ -93,7 +93,7 @@ def run_job(script: CompiledScript, job: CheckedJob, options: RunOptions) -> Job
     types = script.offer.types
     request = _request(script, job, options)
     check_names(options.only, job)
-    began = time.monotonic()
+    began, asked_at = time.monotonic(), time.time()
     with ExitStack() as stack:
         with report_parameter_errors(job, types), _watch(options) as (watching, interrupts):
             handle = _start(stack, request, options, watching)
@@ -101,7 +101,7 @@ def run_job(script: CompiledScript, job: CheckedJob, options: RunOptions) -> Job
         _await_files(getattr(handle, "id", ""), outcome, watching)
         elapsed_s = time.monotonic() - began
         # Written before the stack is closed: the store of the job's leader holds the bytes.
-        owner = _name_owner(getattr(handle, "id", "") or getattr(handle, "job_id", ""), job, options)
+        owner = _name_owner(getattr(handle, "id", "") or getattr(handle, "job_id", ""), job, options, asked_at)
         results = collect(outcome, job, types, options.out, options.only, owner)
     return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, getattr(handle, "id", ""))
 
@@ -113,7 +113,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport,
     """
     if options.alone or options.arguments or options.params is not None or options.only or first_running() is None:
         return None
-    began = time.monotonic()
+    began, asked_at = time.monotonic(), time.time()
     with _watch(options) as (watching, interrupts):
         started = start_unchecked(source, options.job, options.submit_fields, watching, watching.say)
         if started is None:
@@ -125,7 +125,9 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport,
             outcome = follow(handle, interrupts, watching.say, watching.lost, lambda: watching.is_protected)
     _await_files(handle.id, outcome, watching)
     elapsed_s = time.monotonic() - began
-    results = collect(outcome, job, LazyResultTypes(), options.out, owner=_name_owner(handle.id, job, options))
+    results = collect(
+        outcome, job, LazyResultTypes(), options.out, owner=_name_owner(handle.id, job, options, asked_at)
+    )
     return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, handle.id), script, job
 
 
@@ -136,8 +138,8 @@ def _await_files(job: str, outcome: Outcome, watching: Incidents) -> None:
             _script_delivery.deliver_if_sent(job)
 
 
-def _name_owner(job_id: str, job: CheckedJob, options: RunOptions) -> ResultOwner:
-    return ResultOwner(job_id, options.queue.title or job.name)
+def _name_owner(job_id: str, job: CheckedJob, options: RunOptions, asked_at: float) -> ResultOwner:
+    return ResultOwner(job_id, options.queue.title or job.name, asked_at)
 
 
 @contextmanager

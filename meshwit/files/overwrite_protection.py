@@ -1,45 +1,30 @@
 """The store of files that meshwit wrote for this user, which distinguishes earlier results from the user's own work.
 
-It is a cache of 256 shards, chosen by the hash of a path. Processes append to a shard concurrently, and a key's last
-entry wins. A file without an entry counts as the user's, so a store that cannot be read or written is not an error.
+A file without an entry counts as the user's, so a store that cannot be read or written is not an error.
 """
 
 from __future__ import annotations
 
-import contextlib
 import enum
 import filecmp
 import io
 import os
-import stat
-import struct
 import time
 import zlib
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple, TypeAlias
+from typing import BinaryIO, Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from meshwit.blob import Blob
-from meshwit.files.atomic_write import open_atomically
-from meshwit.lazy import lazy_module
-from meshwit.system import SYSTEM
-
-if TYPE_CHECKING:
-    import hashlib
-else:
-    hashlib = lazy_module("hashlib")
+from meshwit.files.path_records import PathRecords, read_stamp
 
 _Checksum: TypeAlias = tuple[int, int]
 """The size, and the CRC of the first `_CHECKED_BYTES`. Times would not do: backups and sync programs change them."""
-_ENTRY: Final = struct.Struct("<16sqI")
-"""The hash of a path, and a checksum."""
 _FORGOTTEN: Final = -1, 0
 _EXPORTED: Final = "exported"
-_KEPT_MAX: Final = 1000
-"""Entries in each shard; the oldest are forgotten."""
 _CHECKED_BYTES: Final = 64 << 20
 _READ_BYTES: Final = 1 << 20
 
@@ -55,10 +40,17 @@ class Replaced(enum.Enum):
 
 
 class RunStart(NamedTuple):
-    """Identifies a run of a script: `script` names file, job and arguments, `at_ms` counts from 1970."""
+    """Identifies a run of a script.
+
+    Attributes:
+        script: names its file, job and arguments; empty if they cannot be told from others.
+        at_ms: counts from 1970.
+        reads_files: it may read back what it writes, so its files must have the names that it gives them.
+    """
 
     script: str
     at_ms: int
+    reads_files: bool = True
 
 
 class FileStore:
@@ -69,8 +61,7 @@ class FileStore:
     """
 
     def __init__(self) -> None:
-        self._folder = SYSTEM.cache_folder() / "saved-files"
-        self._shards: dict[int, bytes] = {}
+        self._records = PathRecords("saved-files", "qI")
 
     def classify(self, file: Path, new: _Checksum, start: RunStart | None = None) -> Replaced:
         """The kind of file that a script's new content would replace."""
@@ -83,7 +74,7 @@ class FileStore:
             return Replaced.UNKNOWN
         if there == new:
             return Replaced.NOTHING
-        if start:
+        if start and start.script:
             began_ms, crc = self._get(file, start.script)
             if crc == there[1] and start.at_ms < began_ms <= 1000 * time.time():  # a clock may have been set back
                 return Replaced.LATER
@@ -92,7 +83,8 @@ class FileStore:
 
     def record_saved(self, file: Path, content: _Checksum, start: RunStart | None = None) -> None:
         """Record what a script has written."""
-        self._put(file, {"": content} | ({start.script: (start.at_ms, content[1])} if start else {}))
+        of_script = {start.script: (start.at_ms, content[1])} if start and start.script else {}
+        self._records.put(file, {"": content, **of_script})
 
     def was_saved(self, file: Path) -> bool:
         """True if a script has written this path."""
@@ -105,14 +97,14 @@ class FileStore:
 
     def record_exported(self, path: Path) -> None:
         """Record a file that a command has just written."""
-        if stamp := _stamp(path):
-            self._put(path.absolute(), {_EXPORTED: stamp})
+        if stamp := read_stamp(path):
+            self._records.put(path.absolute(), {_EXPORTED: stamp})
 
     def list_exported(self, paths: Iterable[Path]) -> Iterator[Path]:
         """Yield the absolute paths that a command wrote and that are unchanged since."""
         for path in paths:
             known = [self._get(path, _EXPORTED), self._legacy.get(str(path), _FORGOTTEN)]
-            if known != [_FORGOTTEN] * 2 and _stamp(path) in known:
+            if known != [_FORGOTTEN] * 2 and read_stamp(path) in known:
                 yield path
 
     def is_user_file(self, path: Path, blob: Blob) -> bool:
@@ -130,50 +122,14 @@ class FileStore:
     def _legacy(self) -> dict[str, _Checksum]:
         """The exported files that releases up to f2d1104 recorded."""
         try:
-            data = self._folder.with_name("written-files.json").read_bytes()
+            data = self._records.folder.with_name("written-files.json").read_bytes()
             known = msgspec.json.decode(data, type=dict[str, tuple[int, int]])
         except (OSError, msgspec.DecodeError, UnicodeDecodeError):
             return {}
         return {path: (size, zlib.crc32(b"%d" % changed)) for path, (size, changed) in known.items()}
 
-    def _shard(self, number: int) -> bytes:
-        """A shard's entries; empty if it is truncated."""
-        if number not in self._shards:
-            try:
-                data = (self._folder / f"{number:02x}").read_bytes()
-            except OSError:
-                data = b""
-            self._shards[number] = b"" if len(data) % _ENTRY.size else data
-        return self._shards[number]
-
-    def _get(self, file: Path, kind: str = "") -> _Checksum:
-        data = self._shard(_key_of(file)[0])
-        at = data.rfind(_key_of(file, kind)) if data else -1
-        return _FORGOTTEN if at < 0 else _ENTRY.unpack_from(data, at)[1:]
-
-    def _put(self, file: Path, by_kind: dict[str, _Checksum]) -> None:
-        number = _key_of(file)[0]
-        path = self._folder / f"{number:02x}"
-        self._shards.pop(number, None)
-        try:
-            self._folder.mkdir(parents=True, exist_ok=True)
-            with path.open("ab") as shard:
-                shard.write(b"".join(_ENTRY.pack(_key_of(file, kind), *value) for kind, value in by_kind.items()))
-                size = shard.tell()
-            if size > 2 * _KEPT_MAX * _ENTRY.size or size % _ENTRY.size:
-                latest: dict[bytes, bytes] = {}
-                for key, *value in _ENTRY.iter_unpack(self._shard(number)):
-                    latest.pop(key, None)
-                    latest[key] = _ENTRY.pack(key, *value)
-                with open_atomically(path) as compacted:
-                    compacted.writelines(list(latest.values())[-_KEPT_MAX:])
-        except OSError:
-            with contextlib.suppress(OSError):
-                path.unlink()  # or this result would look user-modified
-
-
-def _key_of(file: Path, kind: str = "") -> bytes:
-    return hashlib.blake2b(os.fsencode(f"{file}\0{kind}" if kind else file), digest_size=16).digest()
+    def _get(self, file: Path, kind: str = "") -> tuple[int, ...]:
+        return self._records.get(file, kind) or _FORGOTTEN
 
 
 def checksum_of(content: Blob | bytes) -> _Checksum:
@@ -203,18 +159,11 @@ def name_original(path: Path) -> Path:
     return name_aside(path) if os.path.lexists(kept) else kept
 
 
-def has_content(path: Path, blob: Blob) -> bool:
-    """True if a file has the bytes of a blob."""
+def has_content(path: Path, content: Blob | bytes) -> bool:
+    """True if a file has these bytes."""
     try:
-        return path.stat().st_size == blob.size and filecmp.cmp(path, blob.path, shallow=False)
+        if isinstance(content, bytes):
+            return path.stat().st_size == len(content) and path.read_bytes() == content
+        return path.stat().st_size == content.size and filecmp.cmp(path, content.path, shallow=False)
     except OSError:  # it cannot even be read
         return False
-
-
-def _stamp(path: Path) -> _Checksum | None:
-    """The size of a regular file, and the CRC of its modification time."""
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return (found.st_size, zlib.crc32(b"%d" % found.st_mtime_ns)) if stat.S_ISREG(found.st_mode) else None

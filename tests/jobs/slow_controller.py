@@ -7,7 +7,7 @@ import contextlib
 from tests.programs.hosts import permanent_folder
 
 CONTROLLER = '''
-import time
+import os, time
 from meshwit.plugins import Controller, activity
 
 class Slow(Controller):
@@ -18,6 +18,13 @@ class Slow(Controller):
         """Return the text after sleeping."""
         time.sleep(seconds)
         return text
+
+    @activity
+    def Pass(self, gate: str) -> str:
+        """Return a path once it exists."""
+        while not os.path.exists(gate):
+            time.sleep(0.05)
+        return gate
 
     @activity
     def Compute(self, text: str, seconds: float) -> str:

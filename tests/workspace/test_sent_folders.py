@@ -9,6 +9,7 @@ import shutil
 import pytest
 
 from meshwit.files.blob_store import BlobStore
+from meshwit.files.file_authors import Author
 from meshwit.files.received_files import UnsentPathError
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.patterns import matching_files
@@ -43,7 +44,7 @@ class Job:
     def deliver(self, sets):
         log = ChangeLog(self.base / "home.log", self.home, self.store)
         destination = Destination(self.home, self.store, "job")
-        arrival = FolderArrival(log, destination, self.store, lambda _: None, may_reject=True)
+        arrival = FolderArrival(log, destination, self.store, lambda _: None, Author("job", 0), may_reject=True)
         for change_set in (self.first, *sets):
             arrival.add(change_set)
 

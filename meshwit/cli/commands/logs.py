@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Iterator
 from itertools import islice
@@ -59,6 +60,8 @@ def logs(
             at = time.strftime("%H:%M:%S", time.localtime(began + event.at))
             for line in format_event(_as_shown(event, meant)):
                 print(at, line, flush=True)
+        for note in meant.file_notes:
+            print(f"warning: {one_line(note, 2000)}", file=sys.stderr if as_json else sys.stdout)
         if follow and not is_over and _is_unfinished(client, meant.id):
             hint = f"it may continue elsewhere: meshwit logs {meant.id} --follow"
             raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)

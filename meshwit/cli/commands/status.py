@@ -77,6 +77,7 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
         kept = f"not {due} yet, and kept until then; to fetch them: meshwit result {job.id} --out FOLDER"
         yield "results", "arriving on this device" if job.is_arriving else kept
     yield "note" if job.undelivered else "schedule", one_line(job.note, 400)
+    yield from (("files", one_line(note, 2000)) for note in job.file_notes)
     yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""
     if job.failed:
         where = f"see: meshwit items {job.id}, or meshwit logs {job.id}"

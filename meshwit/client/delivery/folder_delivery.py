@@ -11,14 +11,17 @@ from meshwit.client import console
 from meshwit.client.delivery.kinds import deliver_home
 from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.files.file_authors import Author
 from meshwit.model.delivery import JobKind
 from meshwit.model.display_text import count_text
 from meshwit.outcome import JobState
+from meshwit.peer.delivery.file_notes import NoteTopic, read_notes, store_notes
 from meshwit.peer.replication.records import ChangesRecord
 from meshwit.workspace.ahead import change_log
 from meshwit.workspace.ahead.change_delivery import FolderArrival, export_changes
 from meshwit.workspace.ahead.change_log import ChangeLog, LogReader
 from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, RecordedRun, decode_sets
+from meshwit.workspace.ahead.losing_terms import list_overruled
 from meshwit.workspace.ahead.manifest import load_manifest
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.entries import StoredContent
@@ -51,9 +54,15 @@ def deliver_folder(job: RecordedJob, out: Path | None, on_run: Callable[[Recorde
 
 
 def list_notes(job: RecordedJob) -> list[str]:
-    """The files that stayed as they were when the changes of other leaders arrived here."""
-    entries = LogReader(job.state_folder / change_log.FILE).read() if job.is_home else ()
-    return [note for logged in entries for note in logged.notes]
+    """What the delivery to this device has to tell about files."""
+    if not job.is_home:
+        return []
+    # The deliveries of 0.1.3 have left their notes only in the change log.
+    return list(read_notes(job.state_folder)) or _list_conflicts(job)
+
+
+def _list_conflicts(job: RecordedJob) -> list[str]:
+    return [note for logged in LogReader(job.state_folder / change_log.FILE).read() for note in logged.notes]
 
 
 def _apply(job: RecordedJob, on_run: Callable[[RecordedRun], None]) -> None:
@@ -64,7 +73,8 @@ def _apply(job: RecordedJob, on_run: Callable[[RecordedRun], None]) -> None:
     folder = Path(os.fsdecode(job.terms.folder))
     log = ChangeLog(job.state_folder / change_log.FILE, folder, job.store)
     destination = Destination(folder, job.store, job.id, job.find_title())
-    arrival = FolderArrival(log, destination, job.store, job.fetch, may_reject=job.terms.kind == JobKind.EACH)
+    author, is_each = Author.since(job.id, job.find_start()), job.terms.kind == JobKind.EACH
+    arrival = FolderArrival(log, destination, job.store, job.fetch, author, may_reject=is_each)
     repeated: set[int] = set()
     while True:
         for change_set in read_sets(job):
@@ -73,9 +83,12 @@ def _apply(job: RecordedJob, on_run: Callable[[RecordedRun], None]) -> None:
                 on_run(run)
         items = sorted({run.item for run in log.rejected.values()} - repeated)[:REPEATS_AT_ONCE]
         if not items or job.state is not JobState.COMPLETED:
-            return
+            break
         repeated.update(items)
         job.peer.resume_job(job.id, items=items)
+    # The sets so far may be those of several leaders. A new read gives only the winner's.
+    overruled = list_overruled(log, read_sets(job), job.store) if job.has_had_other_leaders else []
+    store_notes(job.state_folder, NoteTopic.CHANGES, [*_list_conflicts(job), *overruled])
 
 
 def _export(job: RecordedJob, out: Path, on_run: Callable[[RecordedRun], None]) -> None:

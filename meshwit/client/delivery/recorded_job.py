@@ -27,6 +27,7 @@ from meshwit.peer.delivery.messages import (
     delivery_folder,
 )
 from meshwit.peer.delivery.missing_folders import describe_missing_folder
+from meshwit.peer.protocol.replication import Term
 from meshwit.peer.replication.records import DecisionRecord, LogRecord, ResultsRecord, decode_body, decode_parts
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.workspace.commits.sync_groups import sync_all_groups
@@ -74,6 +75,7 @@ class RecordedJob:
         self.state: JobState | None = None
         self.error = ""
         self._cursor = RecordCursor()
+        self._term: Term | None = None
         self._checked: set[str] = set()
         self._describe()
 
@@ -84,6 +86,15 @@ class RecordedJob:
     def find_title(self) -> str:
         """Return the job's title, or else its name."""
         return next((view.label for view in self.peer.jobs_like(self.id)), "")
+
+    def find_start(self) -> float:
+        """Return when the job began, in seconds since 1970. Until a scheduled job has begun, that is its submission."""
+        return next((view.started for view in self.peer.jobs_like(self.id)), time.time())
+
+    @property
+    def has_had_other_leaders(self) -> bool:
+        """Whether the records that were read last are of a later term than the first."""
+        return self._cursor.epoch > 1
 
     def is_undelivered(self) -> bool:
         """False if all results of a job of this device have arrived at their destination."""
@@ -145,6 +156,7 @@ class RecordedJob:
             for record in records:
                 yield record.epoch, LogRecord(decode_body(record.body), record.buffers)
             self._cursor, self.state, self.error = page.cursor, page.state, page.error
+            self._term = page.term
             if page.state or not page.has_more:
                 return
 
@@ -201,7 +213,6 @@ class RecordedJob:
         """Report that all results which were read have arrived, if the job has ended; or else a problem."""
         if self.state is not None or problem:
             sync_all_groups()  # the receipt lets other devices delete their copies
-            receipt = DeliveryReceipt(
-                self._cursor.epoch, problem.encode(errors="replace").decode()[:400], is_for_values
-            )
+            problem = problem.encode(errors="replace").decode()[:400]
+            receipt = DeliveryReceipt(self._cursor.epoch, problem, is_for_values, self._term)
             self.peer.call(f"jobs/{self.id}/delivered", object, msgspec.to_builtins(receipt))

@@ -14,12 +14,15 @@ from meshwit.client.delivery.recorded_job import RecordedJob
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_placement import attach_on_mesh
-from meshwit.client.jobs.result_files import ResultOwner
-from meshwit.client.jobs.results import collect
+from meshwit.client.jobs.result_files import ResultOwner, list_result_files
+from meshwit.client.jobs.results import PARTIAL, RETURNED, collect, describe_conflicts, list_written, result_names
 from meshwit.lang.check.checker import compile_script
+from meshwit.lang.compiled_script import CheckedJob
 from meshwit.model.delivery import ScriptDetails
 from meshwit.model.display_text import sanitize
-from meshwit.outcome import JobState
+from meshwit.outcome import JobState, Outcome
+from meshwit.peer.delivery.file_notes import NoteTopic, store_notes
+from meshwit.workspace.ahead.losing_terms import describe_overruled
 
 
 def deliver(job: RecordedJob, out: Path | None) -> None:
@@ -30,8 +33,9 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
         for _ in job.read_records(changes=True, on_wait=lambda: None):
             pass
     details = job.read_details(ScriptDetails)
-    if out is None and details.out and job.state is JobState.COMPLETED and job.is_undelivered():
-        _write_values(job, details)
+    has_values = job.state is JobState.COMPLETED or (job.has_had_other_leaders and job.state is not JobState.HELD)
+    if out is None and details.out and has_values and job.is_undelivered():
+        _fetch_values(job, details)
 
 
 def report(job: RecordedJob, *, as_json: bool) -> ExitCode:
@@ -53,11 +57,26 @@ def deliver_if_sent(job_id: str) -> None:
             report(job, as_json=False)
 
 
-def _write_values(job: RecordedJob, details: ScriptDetails) -> None:
+def _fetch_values(job: RecordedJob, details: ScriptDetails) -> None:
     with closing(attach_on_mesh(job.peer, job.id, lambda _: None, only=details.only)) as handle:
         outcome, script, offer = handle.wait(), handle.script, installed_registry().offer
         assert outcome is not None and script is not None
         checked = compile_script(script.text, offer, script.filename).jobs[script.job]
-        out, owner = Path(os.fsdecode(details.out)), ResultOwner(job.id, job.find_title())
-        if errors := collect(outcome, checked, offer.types, out, details.only, owner).errors:
-            raise CommandError(errors[0], code=ExitCode.FAILED)
+        write_values(job, details, outcome, checked)
+
+
+def write_values(job: RecordedJob, details: ScriptDetails, outcome: Outcome, checked: CheckedJob) -> None:
+    """Write the result files of a completed job, and name those of its other outcomes. Raises as `deliver`."""
+    out, notes, current = Path(os.fsdecode(details.out)), list[str](), set[Path]()
+    if outcome.state is JobState.COMPLETED:
+        owner = ResultOwner(job.id, job.find_title(), job.find_start())
+        results = collect(outcome, checked, {}, out, details.only, owner)
+        if results.errors:
+            raise CommandError(results.errors[0], code=ExitCode.FAILED)
+        notes += describe_conflicts(results)
+        current.update(path for files in list_written(results) for path in files.paths)
+    if job.has_had_other_leaders:
+        for name in details.only or (*result_names(checked), RETURNED):
+            found = (path for path in list_result_files(out, name, job.id) if path not in current)
+            notes += (describe_overruled(path) for path in found if PARTIAL not in path.relative_to(out).parts[0])
+    store_notes(job.state_folder, NoteTopic.RESULTS, notes)

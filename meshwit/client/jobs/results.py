@@ -16,7 +16,8 @@ from typing import Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.json_values import to_json_value
-from meshwit.client.jobs.result_files import ResultOwner, Written, contains_results, write_result
+from meshwit.client.jobs.result_files import ResultOwner, Written, choose_folder, contains_results, write_result
+from meshwit.files.file_authors import FileAuthors, describe_conflict
 from meshwit.lang.compiled_script import CheckedJob
 from meshwit.lang.types import ScriptType
 from meshwit.model.display_text import count_text
@@ -96,7 +97,7 @@ def collect(
     complete = outcome.state is JobState.COMPLETED
     for name, items in () if complete else outcome.partial.items():
         if items and (not only or name in only):
-            folder = out / f"{_file_stem(name)}{PARTIAL}"
+            folder = choose_folder(out / f"{_file_stem(name)}{PARTIAL}", {}, owner.author)
             errors += _write_partial(folder, items, owner)
             partial[folder] = len(items)
     stale = tuple(folder for name in names if complete and (folder := out / f"{_file_stem(name)}{PARTIAL}").is_dir())
@@ -133,11 +134,14 @@ def _write_partial(folder: Path, items: dict[int, Any], owner: ResultOwner) -> l
     written = write_result(folder.name, items, folder.parent, owner)
     files = written.files if written else {}
     record = to_json_value(items, lambda blob: _blob_json(blob, files))
-    path = folder / "items.json"
+    path, authors = folder / "items.json", FileAuthors()
     try:
+        if authors.is_unseen(path, owner.author):
+            path = owner.author.name_conflict(path)
         writer = owner.open_files(folder.parent)
         writer.make_folder(folder.resolve())
         writer.write({path: lambda file: file.write_bytes(json.dumps(record, indent=1).encode())})
+        authors.record(path, owner.author)
     except OSError as reason:
         return [*(written.errors if written else []), f"cannot write {path}: {reason.strerror}"]
     return written.errors if written else []
@@ -151,15 +155,28 @@ def notes(results: JobResults) -> Iterator[str]:
         yield f"{folder}/ is from an earlier, unfinished run"
     for folder in results.emptied:
         yield f"{folder}/ is from an earlier run: this time the result is empty"
-    written = {id(one.files): one.files for one in (*results.variables, results.returned) if one and one.files}
-    for files in written.values():  # a returned variable is written once
+    for files in list_written(results):
         if files.older:
             yield f"{files.folder}/ also holds {count_text(files.older, 'file')} from earlier runs"
+    yield from describe_conflicts(results)
+
+
+def list_written(results: JobResults) -> list[Written]:
+    """The files of each result. A returned variable is written once."""
+    written = {id(one.files): one.files for one in (*results.variables, results.returned) if one and one.files}
+    return list(written.values())
+
+
+def describe_conflicts(results: JobResults, base: Path = Path()) -> Iterator[str]:
+    """Notes on the files that were in the way of results. Relative paths are joined to `base`."""
+    for files in list_written(results):
         if files.kept:
             for path in files.files.values():
-                yield f"your own file {files.kept} stays as it is, the result is {path}"
+                yield f"your own file {base / files.kept} stays as it is, the result is {base / path}"
         for path, own in files.moved.items():
-            yield f"your own file {path} is {own.name} now"
+            yield f"your own file {base / path} is {own.name} now"
+        for path, other in files.diverted.items():
+            yield describe_conflict(base / path, other.name)
 
 
 def results_json(results: JobResults) -> dict[str, Any]:

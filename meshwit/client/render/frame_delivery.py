@@ -20,6 +20,7 @@ from meshwit.client.render.render_report import RenderSummary, report_failure, s
 from meshwit.client.render.scene_inputs import first_line
 from meshwit.model.display_text import sanitize
 from meshwit.outcome import JobState
+from meshwit.peer.delivery.file_notes import NoteTopic, store_notes
 from meshwit.plugins.blender.frame_files import ARCHIVE, unbundle_files
 from meshwit.plugins.blender.render_work import FrameResult, RenderDetails
 
@@ -41,6 +42,8 @@ def deliver(job: RecordedJob, out: Path | None) -> None:
     if out is not None:
         output.save_video_frames()
     _summaries[job] = summarize(output, job.state or JobState.FAILED, job.error)
+    if out is None:
+        store_notes(job.state_folder, NoteTopic.RESULTS, _summaries[job].list_notes())
 
 
 def report(job: RecordedJob, *, as_json: bool) -> ExitCode:

@@ -61,10 +61,11 @@ class RenderSummary(NamedTuple):
     def list_notes(self) -> list[str]:
         """Which results are not under their names, and why."""
         notes = [note for frame in self.delivered for note in frame.notes]
+        fetch = f"meshwit result {self.job} --out OTHER_FOLDER"
         if count := sum(frame.is_superseded for frame in self.delivered):
-            notes.append(f"not saved: {count_text(count, 'frame')} that a later render has written")
+            copy = f"; for this render's version: {fetch}" if self.job else ""
+            notes.append(f"not saved: {count_text(count, 'frame')} that a later render has written{copy}")
         if count := sum(len(frame.files) for frame in self.delivered) - len(self.files):
-            fetch = f"meshwit result {self.job} --out OTHER_FOLDER"
             notes.append(f"moved or deleted after arrival: {count_text(count, 'file')}; for a new copy: {fetch}")
         return notes
 

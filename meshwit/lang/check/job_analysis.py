@@ -24,6 +24,12 @@ def names_used(script: ir.CompiledScript, job: str) -> set[str]:
     return set(_find_used(script, job)[1])
 
 
+def may_read_files(script: ir.CompiledScript, job: str) -> bool:
+    """Whether a job can learn anything from its folder. `deferrable` activities only write, and `Blob` uses no file."""
+    used = (script.offer.activities.get(name) for name in names_used(script, job) - {"Blob"})
+    return any(activity and activity.local and not activity.deferrable for activity in used)
+
+
 def _find_used(script: ir.CompiledScript, job: str) -> tuple[list[str], set[str]]:
     """The results of `activities_used` and `names_used`, found once for each job of a script."""
     found = script.names_by_job.get(job)

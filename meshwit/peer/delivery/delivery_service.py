@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import subprocess
 import sys
@@ -30,6 +31,7 @@ from meshwit.model.signed_records import Record
 from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.bulletin.replica import payload_of
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.delivery.file_notes import summarize_notes
 from meshwit.peer.delivery.held_jobs import HeldJobs
 from meshwit.peer.delivery.job_folders import JobFolders
 from meshwit.peer.delivery.job_secrets import PrivateJobParts, PrivatePartStore, read_state, write_state
@@ -70,6 +72,7 @@ INLINE_BYTES_MAX: Final = 1024 * 1024
 _VALUES: Final = ":values"
 """Ends the topic for the values of a map with a folder, which are fetched independently of its files."""
 _TERMS_FILE, _RECEIPT_FILE = "terms.msgpack", "receipt.msgpack"
+_log = logging.getLogger(__name__)
 
 
 class _DueResults(msgspec.Struct, frozen=True):
@@ -79,6 +82,7 @@ class _DueResults(msgspec.Struct, frozen=True):
     origin: JobId
     submitter: PeerId
     epoch: int
+    rank: int = 0
 
 
 class _OwnSubmission(msgspec.Struct, frozen=True):
@@ -89,7 +93,7 @@ class _OwnSubmission(msgspec.Struct, frozen=True):
 @dataclass(slots=True)
 class _PendingDelivery:
     terms: DeliveryTerms
-    epoch: int = 0
+    term: Term | None = None
     next_try: float = 0.0
     pause_s: float = RETRY_S[0]
     process: subprocess.Popen[bytes] | None = None
@@ -149,6 +153,10 @@ class DeliveryService:
         """Return the `command` and `folder` for the view of a job. Only its owner's devices know them."""
         terms = self._find_terms(job)
         return {"command": terms.command, "folder": display_path(terms.folder)} if terms and terms.is_private else {}
+
+    def list_notes(self, job: str) -> list[str]:
+        """Return the first notes of a job's delivery to this device."""
+        return summarize_notes(self.folder_of(job)) if job.isascii() and job.isalnum() else []
 
     def is_pending(self, job: str) -> bool:
         """Whether results of a job have yet to arrive on this device."""
@@ -225,11 +233,14 @@ class DeliveryService:
             return
         if (pending := self._pending.get(job)) is not None:
             pending.problem = one_line(receipt.problem, 400)
-        if not receipt.problem and receipt.epoch > self._find_delivered_epoch(job, self._engine.me):
+        is_new = receipt.epoch > self._find_delivered_epoch(job, self._engine.me)
+        if not receipt.problem and (is_new or self._outranks_receipt(job, receipt.term)):
             write_state(self.folder_of(job) / _RECEIPT_FILE, receipt)
+            for note in self.list_notes(job):
+                _log.warning("the delivery of the job %s: %s", job, note)
             self.held.awaited.discard(job)
             self._post(f"delivered:{job}", receipt.epoch)
-        if pending is not None and not receipt.problem and receipt.epoch >= pending.epoch:
+        if pending is not None and not receipt.problem and (pending.term is None or receipt.covers(pending.term)):
             del self._pending[job]
 
     async def run(self) -> None:
@@ -281,11 +292,19 @@ class DeliveryService:
             if (due := payload_of(record, _DueResults)) is not None:
                 self._expect(due, record.owner)
 
+    def _outranks_receipt(self, job: str, term: Term | None) -> bool:
+        """Whether the delivered results are of the same epoch as a term, but of a leader that loses against it."""
+        receipt = read_state(self.folder_of(job) / _RECEIPT_FILE, DeliveryReceipt)
+        return term is not None and receipt is not None and receipt.epoch == term.epoch and not receipt.covers(term)
+
     def _expect(self, due: _DueResults, leader: PeerId) -> None:
-        engine = self._engine
-        if due.submitter != engine.me or due.epoch <= self._find_posted_epoch(due.job, engine.me):
+        engine, term = self._engine, Term(due.epoch, due.rank, leader)
+        if due.submitter != engine.me:
             return
-        if due.epoch <= (delivered := self._find_delivered_epoch(due.job, engine.me)):
+        has_rival = self._outranks_receipt(due.job, term)
+        if due.epoch <= self._find_posted_epoch(due.job, engine.me) and not has_rival:
+            return
+        if due.epoch <= (delivered := self._find_delivered_epoch(due.job, engine.me)) and not has_rival:
             # This peer was killed before its bulletin had stored the receipt.
             asyncio.get_running_loop().call_soon(self._post, f"delivered:{due.job}", delivered)
             return
@@ -300,9 +319,9 @@ class DeliveryService:
             with contextlib.suppress(PeerError):
                 write_state(self.folder_of(due.job) / _TERMS_FILE, _OwnSubmission(own.terms))
         pending = self._pending.setdefault(due.job, _PendingDelivery(own.terms))
-        if 0 < pending.epoch < due.epoch:
+        if pending.term is not None and pending.term < term:
             pending.next_try, pending.pause_s = 0.0, RETRY_S[0]
-        pending.epoch = max(pending.epoch, due.epoch)
+        pending.term = max(pending.term or term, term)
         self._has_work.set()
 
     # --- every device that stores a job ------------------------------------------------------------------------------
@@ -335,7 +354,7 @@ class DeliveryService:
         """Expect the results of a leader, if its job has terms."""
         spec = self._replication.stored_jobs.specs.get(job)
         if spec is not None and spec.delivery is not None and not spec.delivery.may_expire:
-            due, me = _DueResults(job, spec.origin, spec.submitter, term.epoch), self._engine.me
+            due, me = _DueResults(job, spec.origin, spec.submitter, term.epoch, term.rank), self._engine.me
             if term.leader == me and self._bulletin.replica.read(f"due:{job}", _DueResults).get(me) != due:
                 self._post(f"due:{job}", due)
             self._expect(due, term.leader)

@@ -18,6 +18,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from meshwit.files.file_authors import Author
 from meshwit.model.delivery import DeliveryTerms, JobKind, NamedProgram
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.peer.control.api import PeerError
@@ -40,6 +41,7 @@ from meshwit.workspace.ahead.change_delivery import FolderArrival
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet, LogReader
 from meshwit.workspace.ahead.change_sets import ChangeSet, FolderState, decode_sets
 from meshwit.workspace.ahead.folder_setup import FolderSetup
+from meshwit.workspace.ahead.losing_terms import carry_over
 from meshwit.workspace.ahead.manifest import (
     FolderManifest,
     ManifestSurvey,
@@ -239,18 +241,16 @@ class JobFolders:
         store, log = self._store, ChangeLog(setup.log, setup.folder, self._store, may_omit=True)
         destination = Destination(setup.folder, store, spec.id, setup.title)
         is_each = spec.ticket.kind == JobKind.EACH
-        arrival = FolderArrival(log, destination, store, fetch=lambda _: None, may_reject=is_each)
+        author = Author.since(spec.id, spec.started_at)
+        arrival = FolderArrival(log, destination, store, lambda _: None, author, may_reject=is_each)
         for change_set in decode_sets(encoded):
             arrival.add(change_set)
         reader = LogReader(setup.log)
-        with log.locked():
-            own = [logged.change_set for logged in reader.read() if not logged.is_foreign]
-        lost = [change_set for change_set in own if not arrival.state.has(change_set)]
-        log.capture(path for change_set in lost if change_set.run is None for path in change_set.changes)
+        # A training continues from its files. Without any recorded set, the results still rely on the first ones.
+        runs = carry_over(log, reader, arrival.state, is_adopted=spec.ticket.kind == JobKind.TRAIN or not encoded)
         log.capture(path for path in arrival.withheld if not (setup.folder / os.fsdecode(path)).is_dir())
         earlier = arrival.state.manifest if encoded else load_manifest(_manifest_of(spec), store)
         manifest = ManifestSurvey(earlier, store, self._list_private(), self._find_room()).take()
-        runs = [change_set for change_set in lost if change_set.run is not None]
         return _OpenFolder(setup, reader, [*runs, self._make_base(manifest)])
 
     def _list_private(self) -> list[Path]:

@@ -38,6 +38,7 @@ from meshwit.peer.jobs.job_resumer import has_files
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.package_versions import DELIVERY, LATE_DELIVERY
+from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.store.job_store import StoreError
@@ -94,7 +95,8 @@ class JobProtection:
         has_ended = running.leader.state not in (JobState.RUNNING, JobState.HELD)
         if has_ended and running.id in self._wanted and self._deliveries.is_pending(running.id):
             with contextlib.suppress(PeerError):  # an ordinary delivery follows then
-                self._deliveries.confirm(running.id, DeliveryReceipt(running.epoch))
+                term = Term(running.epoch, running.rank, self._engine.me)
+                self._deliveries.confirm(running.id, DeliveryReceipt(running.epoch, term=term))
         self._wanted.discard(running.id)
 
     async def _protect(self, running: RunningJob, spec: JobSpec, script: ir.CompiledScript, asked: Submission) -> None:

@@ -9,6 +9,7 @@ import msgspec
 
 from meshwit.model.delivery import DeliveryTerms
 from meshwit.outcome import JobState
+from meshwit.peer.protocol.replication import Term
 
 FOLDER: Final = "deliveries"
 """In a profile: one folder per job."""
@@ -48,6 +49,7 @@ class RecordPage(msgspec.Struct, frozen=True):
         stored: for a command, the blob with the list of `records` instead, if they are large.
         has_more: further records can be read at once.
         state, error: how the job has ended, on its last page.
+        term: that of the leader whose records count; None from peers up to version 0.1.3.
     """
 
     cursor: RecordCursor
@@ -56,6 +58,7 @@ class RecordPage(msgspec.Struct, frozen=True):
     has_more: bool = False
     state: JobState | None = None
     error: str = ""
+    term: Term | None = None
 
 
 class DeliveryView(msgspec.Struct, frozen=True):
@@ -77,11 +80,17 @@ class DeliveryReceipt(msgspec.Struct, frozen=True):
     Attributes:
         is_for_values: it covers only the values of a map, and not the files that its calls have written.
             Programs up to version 0.1.2 leave it out, and never write those files.
+        term: that leader's; None if a peer or program up to version 0.1.3 was involved.
     """
 
     epoch: int = 0
     problem: str = ""
     is_for_values: bool | None = None
+    term: Term | None = None
+
+    def covers(self, term: Term) -> bool:
+        """Whether a term needs no further delivery. The halves of a split mesh can reach the same epoch."""
+        return term.epoch <= self.epoch if self.term is None else term <= self.term
 
 
 class SendingView(msgspec.Struct, frozen=True):

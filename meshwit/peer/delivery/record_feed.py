@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -45,6 +45,13 @@ class _StoredCopy(msgspec.Struct, frozen=True):
     terms: DeliveryTerms | None
 
 
+class _Lineage(NamedTuple):
+    """The term of a log as its records state it, and the records that count before its own."""
+
+    term: Term
+    earlier: list[tuple[LogId, int]]
+
+
 class RecordFeed:
     """Reads the records of jobs wherever they are stored, and serves this peer's to the others."""
 
@@ -52,7 +59,7 @@ class RecordFeed:
         assert engine.replicated is not None
         self._engine, self._calls = engine, engine.services.calls
         self._replication = engine.replicated.replication
-        self._lineages: dict[tuple[str, LogId], list[tuple[LogId, int]]] = {}
+        self._lineages: dict[tuple[str, LogId], _Lineage] = {}
         self._calls.serve("stored-copy", str, self._describe_copy)
         self._calls.serve("records", RecordQuery, self._read_page)
 
@@ -124,9 +131,9 @@ class RecordFeed:
         head = copy.term.log
         start = position = query.cursor.position if (query.cursor.epoch, query.cursor.leader) == head else 0
         try:
-            if (earlier := await self._find_earlier_logs(job, head)) is None:
+            if (lineage := await self._find_lineage(job, head)) is None:
                 return RecordPage(query.cursor)
-            for log, count in [*earlier, (head, copy.count)]:
+            for log, count in [*lineage.earlier, (head, copy.count)]:
                 if position < count or log == head:
                     break
                 position -= count
@@ -146,17 +153,18 @@ class RecordFeed:
             has_more=bool(records) and (log != head or position + len(records) < count),
             state=end.state if end else None,
             error=end.failure.message if end and end.failure else "",
+            term=lineage.term,
         )
 
-    async def _find_earlier_logs(self, job: str, head: LogId) -> list[tuple[LogId, int]] | None:
-        """The records that count before those of `head`; None while some are missing here."""
+    async def _find_lineage(self, job: str, head: LogId) -> _Lineage | None:
+        """None while some of the records are missing here."""
         if (job, head) not in self._lineages:
             history = await self._replication.stored_jobs.history(job)
             if history.head != head or history.lacking():
                 return None
             if len(self._lineages) >= _LINEAGES_MAX:
                 del self._lineages[next(iter(self._lineages))]
-            self._lineages[job, head] = history.lineage()[:-1]
+            self._lineages[job, head] = _Lineage(history.term(head), history.lineage()[:-1])
         return self._lineages[job, head]
 
 

@@ -276,7 +276,7 @@ class WorkerEnvironment(Codec):
         led_on: bool = False,
         for_program: bool = False,
         cores: int = 0,
-        start: tuple[str, int] | None = None,
+        start: tuple[str, int, bool] | None = None,
     ) -> Context:
         """The context for a step whose activities may use these folders and functions."""
         folders = [Path(root) for root in roots]

@@ -65,7 +65,7 @@ class TaskFolder:
     def open(
         self,
         roots: Sequence[Path],
-        start: tuple[str, int] | None,
+        start: tuple[str, int, bool] | None,
         job: str,
         setup: FolderSetup | None = None,
         title: str = "",

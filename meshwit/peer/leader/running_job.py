@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from meshwit import events
+from meshwit.files.overwrite_protection import RunStart
 from meshwit.model.ids import PeerId
 from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, TaskFault
@@ -121,14 +122,14 @@ class RunningJob:
         self._turn_due = False
 
     @cached_property
-    def run_start(self) -> tuple[str, int] | None:
-        """Its `RunStart`; None unless its script is a file and no argument string is truncated."""
+    def run_start(self) -> RunStart | None:
+        """The start of a script. That has a name only if it is a file, and no argument string is truncated."""
         if not isinstance(self.leader, ScriptLeader):
             return None
         file, arguments = Path(*self.roots[:1], self.leader.script.filename), self.leader.all_arguments
-        if file.suffix.lower() != ".wit" or arguments is None:
-            return None
-        return ascii((str(file), self.name, arguments)), int(1000 * self.started)
+        is_named = file.suffix.lower() == ".wit" and arguments is not None
+        script = ascii((str(file), self.name, arguments)) if is_named else ""
+        return RunStart(script, int(1000 * self.started), self.leader.reads_files)
 
     @property
     def label(self) -> str:

@@ -91,7 +91,7 @@ def open_folder(
     _codec: Codec,
     _now: float,
     roots: Sequence[Path],
-    start: tuple[str, int] | None,
+    start: tuple[str, int, bool] | None,
     job: str,
     setup: FolderSetup | None,
     title: str,

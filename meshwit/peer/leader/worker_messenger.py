@@ -154,6 +154,7 @@ class WorkerMessenger:
                 calling = calling.in_view()
             elif not own:
                 calling = calling.for_other_devices(same_person=is_shared)
+        start = job.run_start if own else None
         opened = OpenStep(
             step=effect.step,
             job=job.id,
@@ -182,7 +183,8 @@ class WorkerMessenger:
             programs=effect.programs,
             plain_results=effect.plain_results,
             failed_before=effect.path in job.failed_before,
-            start=job.run_start if own else None,
+            start=(start.script, start.at_ms) if start else None,
+            reads_files=start is None or start.reads_files,
             ticket=job.ticket,
             title=job.label if own else "",
             heartbeat_s=effect.heartbeat_s,

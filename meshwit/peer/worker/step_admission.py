@@ -240,7 +240,7 @@ class StepAdmission:
             "pickles": any_function or Permission.SEND_PICKLES in of_members,
             "own": Permission.RUN_ANY_CODE in granted,
             "for_program": opened.any_function,
-            "start": opened.start if has_files else None,
+            "start": (*opened.start, opened.reads_files) if has_files and opened.start else None,
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 

@@ -13,8 +13,9 @@ from typing import BinaryIO, TypeAlias
 from meshwit.blob import Blob
 from meshwit.files.access_log import FileAccess
 from meshwit.files.atomic_write import open_atomically
+from meshwit.files.file_authors import Author, FileAuthors
 from meshwit.files.media_types import media_type_of
-from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, name_aside, name_original
+from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, has_content, name_aside, name_original
 from meshwit.files.received_files import sent_content
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context, copy_sent_file, find_job_files
@@ -135,21 +136,25 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     """Write a blob or bytes with `write_file`, and warn if that replaces a user's work.
 
     An image or video edited since a script wrote it is renamed first. Text files and tables are not: scripts update
-    these, and a second copy in a folder would be counted twice. Likewise, only an image or video is kept if a later
-    run of the script wrote it.
+    these, and a second copy in a folder would be counted twice.
+
+    The file of a job that began later stays, and the content is saved beside it. But a script that reads files may
+    have updated that version, or may read its own back. It yields only images and videos, to later runs of itself.
     """
-    file = resolve_inside(context, path)
-    store, checksum = FileStore(), checksum_of(content)
-    replaced = store.classify(file, checksum, context.start)
-    if replaced is Replaced.LATER:
-        stays = _is_image_or_video(file)
-        warn(
-            "newer-result",
-            f'"{path}" is the result of a later run of this script, and {"stays" if stays else "is replaced"}',
-        )
-        if stays:
+    file, start = resolve_inside(context, path), context.start
+    store, authors, checksum = FileStore(), FileAuthors(), checksum_of(content)
+    replaced = store.classify(file, checksum, start)
+    author = Author(context.job, start.at_ms) if start else None
+    if start and author and (replaced is Replaced.LATER or authors.is_newer(file, author)):
+        if replaced is Replaced.NOTHING and has_content(file, content):  # it must remain the newer job's file
             context.record(FileAccess.WRITE, file)
             return shown_path(context, file)
+        origin = f'"{path}" is the result of a later {"run of this script" if replaced is Replaced.LATER else "job"}'
+        if not start.reads_files or (replaced is Replaced.LATER and _is_image_or_video(file)):
+            shown = _write(context, str(other := author.name_conflict(file)), content)
+            warn("newer-result", f'{origin}, and stays; this job\'s version is saved as "{other.name}"')
+            return shown
+        warn("newer-result", f"{origin}, and is replaced; `meshwit undo` can restore it")
         replaced = Replaced.RESULT
     if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
@@ -157,7 +162,9 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
         warn("file-kept", f'"{path}" was changed since a script wrote it: it is kept as "{move_aside(context, file)}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
-    store.record_saved(file, checksum, context.start)
+    store.record_saved(file, checksum, start)
+    if author:
+        authors.record(file, author)
     if replaced is Replaced.CHANGED:
         warn("file-replaced", f'"{path}" was changed since a script wrote it, and is replaced')
     elif replaced is Replaced.UNKNOWN:

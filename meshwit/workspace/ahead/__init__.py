@@ -9,8 +9,9 @@ Invariants:
 
 - A set is logged in the same transaction that changes the folder. So the log says exactly which runs a folder has, and
   none is applied twice.
-- A delivery replaces or deletes a file only if that is as the job knew it. Otherwise the user's version stays, and the
-  job's is saved beside it.
+- A delivery replaces or deletes a file only if that is as the job knew it, and no newer job has written it. Otherwise
+  that version stays, and the job's is saved beside it.
+- A change that the folder has, but that the winning leader's records lack, is named; see `losing_terms`.
 - A delivery goes through `workspace.commits`, so `undo` covers it like the runs that ended at home.
 - The submitter delivers only to the destination that it has stored itself.
 

@@ -1,7 +1,7 @@
 """Applies the change sets of other leaders to the submitter's folder, each once, through the journal.
 
-A file is replaced or deleted only if it is as the job knew it. Any other stays, with the job's version beside it,
-where the job's later changes go too.
+A file is replaced or deleted only if it is as the job knew it, and no newer job has written it. Any other stays, with
+the job's version beside it, where the job's later changes go too.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
+from meshwit.files.file_authors import Author, FileAuthors, describe_conflict
 from meshwit.system import SYSTEM
 from meshwit.system.disks.mount_points import find_mount_point, is_mounted
 from meshwit.workspace.ahead.change_log import ChangeLog, LoggedSet
@@ -55,12 +56,13 @@ class FolderArrival:
         destination: Destination,
         store: BlobSource,
         fetch: Callable[[StoredContent], None],
+        author: Author,
         *,
         may_reject: bool,
     ) -> None:
         self.state = FolderState(store)
         self._log, self._destination, self._store, self._fetch = log, destination, store, fetch
-        self._may_reject, self._mount_point = may_reject, find_mount_point(log.folder)
+        self._author, self._may_reject, self._mount_point = author, may_reject, find_mount_point(log.folder)
         self.withheld: set[bytes] = set()
         """The paths of rejected sets."""
         self._verified: dict[bytes, object] = {}
@@ -87,6 +89,10 @@ class FolderArrival:
         of_others = {
             path for path in differing if not (self._is_from_job(path) or self._is_remnant(path, changes[path]))
         }
+        # A newer job may have written just what this one has found there. Only a run that read it may replace that.
+        authors, unread = FileAuthors(), changes.keys() - change_set.updated
+        newer = {path for path in unread | differing if authors.is_newer(self._file(path), self._author)}
+        differing, of_others = differing | newer, of_others | newer
         forked = differing - (of_others - self.withheld)
         if IS_DEBUGGING:
             log_debug("delivering to %s: %s", log.folder, describe_changes(changes))
@@ -110,6 +116,8 @@ class FolderArrival:
                 if not (change.kind is EntryKind.APPENDED and path in of_others):
                     owned.append(self._locate(path))
         _commit(self._destination, log.folder, placed, CompletionRecord([log.file], lambda: log.append(logged, owned)))
+        for path in owned:
+            authors.record(log.folder / os.fsdecode(path), self._author)
         for path in changes.keys() - differing:
             if changes[path].kind is EntryKind.APPENDED:
                 self._verified[path] = self._identify(path)
@@ -137,12 +145,10 @@ class FolderArrival:
         return True
 
     def _divert(self, path: bytes, logged: LoggedSet) -> None:
-        name = os.fsencode(next(free_names(self._file(path), f"conflict-{self._destination.job[:6]}")).name)
+        name = os.fsencode(next(free_names(self._file(path), self._author.conflict_label)).name)
         located = self._locate(path)
         logged.diverted[path] = self._log.diverted[path] = located[: located.rfind(b"/") + 1] + name
-        logged.notes.append(
-            f"{display_path(path)} changed meanwhile; the job's version is saved as {display_path(name)}"
-        )
+        logged.notes.append(describe_conflict(display_path(path), display_path(name)))
 
     def _locate(self, path: bytes) -> bytes:
         """Where the job's version of a path is."""

@@ -213,6 +213,7 @@ class ChangeLog:
         paths: Iterable[bytes],
         *,
         is_incomplete: bool = False,
+        is_carried: bool = False,
         withheld: Container[bytes] = (),
         is_ignored: Callable[[str], bool] = lambda _: False,
     ) -> bytes:
@@ -232,7 +233,7 @@ class ChangeLog:
             elif changes[path].kind is EntryKind.ABSENT:
                 gone = (parent for parent in parents(path) if not os.path.lexists(self.folder / os.fsdecode(parent)))
                 changes |= dict.fromkeys(gone, ABSENT_ENTRY)
-        change_set = ChangeSet(changes=changes, is_incomplete=is_incomplete)
+        change_set = ChangeSet(changes=changes, is_incomplete=is_incomplete, is_carried=is_carried)
         if changes or is_incomplete:
             with self.locked():
                 self.append(LoggedSet(change_set), changes)

@@ -68,6 +68,7 @@ class ChangeSet(msgspec.Struct, frozen=True, omit_defaults=True):
         base: a `FolderManifest` that replaces the state so far.
         software: a `SoftwareManifest` that adds to it.
         inputs: the blobs to which those two refer.
+        is_carried: it repeats changes of an earlier term that the records lack; see `losing_terms`.
     """
 
     stamp: bytes = msgspec.field(default_factory=lambda: uuid.uuid4().bytes)
@@ -78,6 +79,7 @@ class ChangeSet(msgspec.Struct, frozen=True, omit_defaults=True):
     base: StoredContent | None = None
     software: StoredContent | None = None
     inputs: list[StoredContent] = []
+    is_carried: bool = False
 
     @property
     def outputs(self) -> list[StoredContent]:

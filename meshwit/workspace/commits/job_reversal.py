@@ -7,6 +7,7 @@ import os
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.workspace.commits.journal import FolderJournal
 from meshwit.workspace.commits.journal_file import JournalRecord, Phase
 from meshwit.workspace.commits.sync_groups import sync_all_groups
@@ -32,8 +33,8 @@ def undo_job(journals: Sequence[FolderJournal], *, dry_run: bool = False) -> Und
         if not reversal.reverse(journal, record.offset):
             break
     sync_all_groups()
-    hints = []
-    if not (reversal.restored or reversal.removed or reversal.missing):
+    hints = reversal.hints
+    if not (reversal.restored or reversal.removed or reversal.missing or hints):
         hints.append("no change of the job is left to reverse")
     elif any(journal.has_job_log for journal in journals):
         hints.append("a job log or result table is not changed: delete any that lists these runs before --resume")
@@ -56,6 +57,7 @@ class _Reversal:
         self.restored: set[bytes] = set()
         self.removed: set[bytes] = set()
         self.missing: list[str] = []
+        self.hints: list[str] = []
         self._dry_run = dry_run
 
     def read(self, journal: FolderJournal) -> list[JournalRecord]:
@@ -113,13 +115,18 @@ class _Reversal:
         def complete(paths: set[bytes]) -> set[bytes]:
             return {os.path.join(journal.header.folder, path) for path in paths - transaction.tool_state}
 
-        self.missing += left.values()
         staged, targets = set(transaction.list_staged()), {step.path for step in transaction.placed}
         targets.update(path for path, _ in transaction.made_folders)
         existed = {step.path for step in transaction.taken} | {step.path for step in transaction.appended}
         existed.update(step.spare for step in transaction.renamed)
         existed.update(step.path for step in transaction.attributes if step.path not in targets)
         new = {step.path for step in transaction.placed if step.spare in staged} - existed
+        for path, note in left.items():
+            # Nothing is left of a file that the job has only created, once another job's result has taken its place.
+            if path in new and any(FileStore().list_exported([file := journal.folder / os.fsdecode(path)])):
+                self.hints.append(f"{file} is the result of another job by now, and stays")
+            else:
+                self.missing.append(note)
         # A file that the job has created and later replaced counts only as removed.
         self.restored -= complete(new)
         self.restored |= complete(existed - left.keys())

@@ -198,7 +198,7 @@ class QueuedJobs(JobRequests):
 
     def _with_command(self, view: JobView) -> JobView:
         fields = self.known_jobs.callers.describe_command(view.id) or self.deliveries.describe_command(view.id)
-        return msgspec.structs.replace(view, **fields)
+        return msgspec.structs.replace(view, **fields, file_notes=self.deliveries.list_notes(view.id))
 
     def _with_owner(self, view: JobView, ticket: JobTicket, slots: int) -> JobView:
         owner = self._policy.owner_of(ticket)
