@@ -358,6 +358,7 @@ FAULTS: Final[dict[str, Callable[[Faults, Device], None]]] = {
 }
 LIFE: Final = {each.__name__: each for each in (Faults.upgrade, Faults.suspend)}
 """Further faults, for scenarios in which devices have several versions of a controller."""
+SPLITS: Final = ("one_way", "two_ways")
 CRASHES: Final = ("crash", "crash_both", "restart")
 """Faults after which no living peer is taken for dead."""
 

@@ -18,7 +18,7 @@ from simulations.scenarios.forming import BUSY, JOIN_STORM, TRAFFIC, WIDE
 from simulations.scenarios.partitions import HALVES, ONE_WAY, SINGLE
 from simulations.scenarios.scheduling import SCHEDULING
 from simulations.scenarios.sites import SITES
-from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
+from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
 from simulations.scenarios.verification import VERIFICATION
 from simulations.scenarios.worker_search import WORKER_SEARCH
 
@@ -46,6 +46,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         TAKEOVER,
         TAKEOVER_ONCE,
         TAKEOVER_PEOPLE,
+        TAKEOVER_SPLITS,
         *SITES,
         *JOB_COSTS,
         BULLETIN,

@@ -1,4 +1,4 @@
-"""Takeovers under random faults: jobs must end with the right outcome, and leave nothing behind."""
+"""Takeovers under random faults: jobs must end with the right outcome and files, and leave nothing behind."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Final
 from meshwit.gossip.members import MemberState
 from meshwit.model.ids import PeerId
 from meshwit.peer.replication.settings import WAKE_S
-from simulations.jobs.faults import CRASHES, FAULTS, LIFE, Faults
+from simulations.jobs.faults import CRASHES, FAULTS, LIFE, SPLITS, Faults
+from simulations.jobs.folders import JobFolders
 from simulations.jobs.mesh import DONE, JobsMesh
 from simulations.jobs.scripts import Script, once_script, random_script
 from simulations.scenario import Figure, Run, Scenario
@@ -41,6 +42,11 @@ def play_once(run: Run) -> None:
     play(run, CRASHES, once_script)
 
 
+def play_splits(run: Run) -> None:
+    """Run random jobs while the network splits and heals, so that both halves write files."""
+    play(run, (*SPLITS, "two_ways", "two_ways", "restart"), random_script)
+
+
 def play_people(run: Run) -> None:
     """Run random jobs on devices that have several versions of the controller, change them, and are suspended."""
     play(run, sorted([*FAULTS, *LIFE, *LIFE, *LIFE]), random_script, skewed=True)
@@ -54,7 +60,7 @@ def play(run: Run, kinds: Sequence[str], make: Callable[[random.Random], Script]
     rng = simulation.rng("takeover")
     for _ in range(rng.randrange(3, 7)):
         mesh.add(rng.randrange(1, 4), rng.uniform(0.5, 2.0))
-    faults = Faults(mesh)
+    faults, folders = Faults(mesh), JobFolders(mesh)
     faults.prepare()
     if skewed:
         faults.skew()
@@ -66,7 +72,7 @@ def play(run: Run, kinds: Sequence[str], make: Callable[[random.Random], Script]
         script = make(rng)
         script.mean_s = min(1.0, rng.uniform(1.0, 6.0) * speed / script.items)
         submitter = rng.choice([device for device in mesh.devices if device.able])
-        simulation.at(rng.uniform(0.5, 2.0), submit, mesh, submitter.id, script)
+        simulation.at(rng.uniform(0.5, 2.0), submit, mesh, submitter.id, script, folders)
     faults.plan(rng.randrange(1, 7), FAULTS_UNTIL_S, kinds)
     simulation.run(CALM_AT_S)
     faults.calm()
@@ -76,12 +82,15 @@ def play(run: Run, kinds: Sequence[str], make: Callable[[random.Random], Script]
     check_whole(mesh)
     check_outcomes(mesh)
     check_memory(mesh)
+    folders.check(was_split=not set(SPLITS).isdisjoint(faults.drawn))
 
 
-def submit(mesh: JobsMesh, peer: PeerId, script: Script) -> None:
+def submit(mesh: JobsMesh, peer: PeerId, script: Script, folders: JobFolders | None = None) -> None:
     """Submit a job, if its peer runs."""
     if peer in mesh.running and mesh.device(peer).able:
-        mesh.submit(mesh.device(peer), script, standbys=mesh.rng.choice((1, 2, 2, 3)))
+        job = mesh.submit(mesh.device(peer), script, standbys=mesh.rng.choice((1, 2, 2, 3)))
+        if folders is not None:
+            folders.add(job, mesh.device(peer))
 
 
 def wait_for_ends(mesh: JobsMesh, patience_s: float = TAKES_OVER_S) -> None:
@@ -201,13 +210,26 @@ def separated(mesh: JobsMesh) -> str:
     )
 
 
+FILE_CASES: Final = tuple(
+    Figure(f"{case}{when}", "count", "")
+    for case in ("newer file met", "losing term's file")
+    for when in ("", " after a split")
+)
 TAKEOVER: Final = Scenario(
     "takeover",
     "jobs end with the right outcome under random faults",
     play_takeover,
-    (Figure("crash", "count", ""),),
+    (Figure("crash", "count", ""), *FILE_CASES),
     seeds=200,
     long_seeds=100_000,
+)
+TAKEOVER_SPLITS: Final = Scenario(
+    "takeover-splits",
+    "a healed partition replaces no newer file, and the files of its losing half are named",
+    play_splits,
+    FILE_CASES,
+    seeds=100,
+    long_seeds=10_000,
 )
 TAKEOVER_PEOPLE: Final = Scenario(
     "takeover-people",

@@ -39,6 +39,29 @@ def test_jobs_keep_to_the_versions_that_they_began_with(first):
     assert wrong == {}
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("first", range(0, 200, SEEDS_EACH))
+def test_healed_partitions_keep_newer_files_and_name_the_losers(first):
+    runs = [play(Task("takeover-splits", seed, 6, 0.0)) for seed in range(first, first + SEEDS_EACH)]
+    assert {run.task.seed: run.faults for run in runs if run.faults} == {}
+    assert any("newer file met after a split" in run.samples for run in runs)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("rule", "without", "fault"),
+    [
+        ("meshwit.files.file_authors.FileAuthors.is_newer", lambda *_: False, "has replaced the newer"),
+        ("meshwit.client.delivery.folder_delivery.list_overruled", lambda *_: [], "report-"),
+        ("meshwit.client.delivery.script_delivery.list_result_files", lambda *_: [], "parts"),
+    ],
+    ids=["newer files", "losing changes", "losing results"],
+)
+def test_the_check_of_files_notices_a_missing_rule(monkeypatch, rule, without, fault):
+    monkeypatch.setattr(rule, without)
+    assert any(fault in found for seed in range(60) for found in _faults(seed, "takeover-splits"))
+
+
 def test_a_timer_ignores_the_clock_jump_of_an_earlier_leader():
     assert play(Task("takeover", 7399820126, 8, 0.0)).faults == []
 
