@@ -20,7 +20,7 @@ from simulations.scenarios.directory import SCENARIOS as DIRECTORY
 from simulations.scenarios.failover_costs import JOB_COSTS
 from simulations.scenarios.fair_shares import FAIR_SHARES
 from simulations.scenarios.scheduling import SCHEDULING
-from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE
+from simulations.scenarios.takeovers import TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
 from simulations.scenarios.worker_search import WORKER_SEARCH
 
 SHORT = {
@@ -49,7 +49,8 @@ SHORT = {
 
 
 def test_each_scenario_has_a_short_version():
-    jobs = {each.name for each in (TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH)}
+    takeovers = TAKEOVER, TAKEOVER_ONCE, TAKEOVER_PEOPLE, TAKEOVER_SPLITS
+    jobs = {each.name for each in (*takeovers, *JOB_COSTS, FAIR_SHARES, WORKER_SEARCH)}
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 
