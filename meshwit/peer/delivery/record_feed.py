@@ -52,6 +52,11 @@ class _Lineage(NamedTuple):
     earlier: list[tuple[LogId, int]]
 
 
+class _Specification(msgspec.Struct, frozen=True):
+    spec: JobSpec
+    buffers: list[bytes]
+
+
 class RecordFeed:
     """Reads the records of jobs wherever they are stored, and serves this peer's to the others."""
 
@@ -62,6 +67,7 @@ class RecordFeed:
         self._lineages: dict[tuple[str, LogId], _Lineage] = {}
         self._calls.serve("stored-copy", str, self._describe_copy)
         self._calls.serve("records", RecordQuery, self._read_page)
+        self._calls.serve("specification", str, self._read_specification)
 
     async def find_terms(self, job: str) -> DeliveryTerms:
         """The terms of a job, as some peer stores them. Raises PeerError."""
@@ -72,6 +78,14 @@ class RecordFeed:
     async def list_holders(self, job: str) -> list[PeerId]:
         """The devices that store a job, those with its latest records first. Raises PeerError if there are none."""
         return [peer for peer, _ in await self._list_copies(job)]
+
+    async def read_specification(self, job: str) -> tuple[JobSpec, list[bytes]]:
+        """A job as it was submitted, with the buffers of its arguments. Raises PeerError."""
+        for holder in await self.list_holders(job):
+            with contextlib.suppress(PeerError):  # older releases lack this call
+                found = await self._calls.call(holder, "specification", job, _Specification, PAGE_S)
+                return found.spec, found.buffers
+        raise PeerError(f"no device that is online can send the parameters of the job {job}")
 
     async def read(self, query: RecordQuery, *, only_own: bool) -> RecordPage:
         """The next page, with its blobs on this device; `only_own` distrusts other people's. Raises PeerError."""
@@ -125,6 +139,14 @@ class RecordFeed:
             epoch, leader = max(tracked.versions)
             term = Term(epoch, 0, leader)
         return _StoredCopy(term, tracked.versions.get(term.log, 0), spec.delivery)
+
+    async def _read_specification(self, peer: PeerId, job: str) -> _Specification:
+        self._find_spec(peer, job)
+        try:
+            spec, buffers = await self._replication.stored_jobs.specification(job)
+        except (StoreError, LookupError) as reason:
+            raise PeerError(str(reason)) from None
+        return _Specification(spec, list(map(bytes, buffers)))
 
     async def _read_page(self, peer: PeerId, query: RecordQuery) -> RecordPage:
         copy, job = await self._describe_copy(peer, query.job), query.job
