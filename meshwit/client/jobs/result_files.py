@@ -125,6 +125,11 @@ def list_result_files(out: Path, name: str, job: str) -> Iterator[Path]:
             yield from (file for file in files if authors.is_by(file, job))
 
 
+def write_files(named: dict[Path, Blob], out: Path, owner: ResultOwner) -> Written:
+    """Write blobs to their own paths below the folder `out`."""
+    return _ResultWriter(owner.open_files(out)).write(None, named)
+
+
 def contains_results(folder: Path) -> bool:
     """True for a folder with a file that a command has written."""
     return bool(found := _files_in(folder)) and any(FileStore().list_exported(found))
