@@ -13,7 +13,7 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Coroutine
+from collections.abc import Container, Coroutine
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,6 +50,7 @@ class PendingNotification(msgspec.Struct, kw_only=True):
         since: when it was requested, in Unix time.
         told: the last state reported.
         folder: where a command runs; the home folder if missing or not given.
+        runs: of a repeating job, those of its `JobView.runs` that have got a notification of their own.
     """
 
     job: str
@@ -57,6 +58,7 @@ class PendingNotification(msgspec.Struct, kw_only=True):
     since: float
     told: str = ""
     folder: str = ""
+    runs: list[str] = []
 
     @property
     def is_open(self) -> bool:
@@ -135,6 +137,8 @@ class JobNotifier:
                 found = known.get(notification.job) or next(
                     (one for one in await self._jobs.jobs(notification.job)), None
                 )
+                if found is not None and found.runs:
+                    changed |= self._add_runs(notification, found, known)
                 if found is not None and (found.is_arriving or _continues_here(found)):
                     continue
                 if found is not None and found.state in NOTIFIED_STATES and found.state != notification.told:
@@ -150,6 +154,15 @@ class JobNotifier:
             if changed:
                 self._save()
             await asyncio.sleep(LOOK_EVERY_S)
+
+    def _add_runs(self, schedule: PendingNotification, view: JobView, known: Container[str]) -> bool:
+        """Follow the new runs of a repeating job, each of which has its own id. Returns whether there are any."""
+        started = [run for run in view.runs if run in known or run in schedule.runs or run == view.runs[-1]]
+        new = [run for run in started if run not in schedule.runs]
+        if new:
+            schedule.runs, schedule.since = started, time.time()
+            self._awaited += [msgspec.structs.replace(schedule, job=run, told="", runs=[]) for run in new]
+        return bool(new)
 
 
 def _continues_here(job: JobView) -> bool:

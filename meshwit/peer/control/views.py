@@ -378,6 +378,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         protection: whether it can end without its submitter, which leads it: `protected: …` or `not protected…`.
         file_notes: about files that its delivery did not replace, and those of a losing term. Set only on the
             submitter's device, if this job was asked for.
+        runs: of a repeating job, the ids of its recent starts, the latest last. A missed start has no job.
     """
 
     id: str = ""
@@ -426,6 +427,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     command: str = ""
     folder: str = ""
     file_notes: list[str] = []
+    runs: list[str] = []
 
     @property
     def label(self) -> str:

@@ -123,3 +123,26 @@ def test_resumed_job_notifies_too(tmp_path: Path):
         set_state(jobs, "completed")
         served.client.resume_job(JOB)
         wait_for(lambda: reported.read_text().split() == ["failed", "completed"])
+
+
+def test_each_run_of_a_repeating_job_is_reported_once(tmp_path: Path, hook: str) -> None:
+    """Also those that ended while the peer was off. A missed run has an id, but no job."""
+    jobs = FakeJobs(tmp_path / "blobs")
+
+    def list_runs(**states: str) -> None:
+        runs = [JobView(id=run, state=state) for run, state in states.items() if state]
+        jobs.known = [JobView(id=JOB, state="scheduled", runs=list(states)), *runs]
+
+    def read_reports() -> list[tuple[str, str]]:
+        return sorted((each["id"], each["state"]) for each in Hook.notifications[1:])
+
+    Hook.notifications.append({})  # so that it refuses none
+    list_runs(mon="failed")
+    with ServedJobs(tmp_path, jobs) as served:
+        ask(served, hook)
+        wait_for(read_reports)
+    list_runs(mon="failed", tue="completed", wed="", thu="completed")
+    with ServedJobs(tmp_path, jobs):
+        wait_for(lambda: len(read_reports()) >= 3)
+    assert read_reports() == [("mon", "failed"), ("thu", "completed"), ("tue", "completed")]
+    assert "wed" not in [each["job"] for each in json.loads((tmp_path / "peers" / "1" / FILE_NAME).read_text())]

@@ -169,6 +169,18 @@ def runs_between(members, since, seconds=20):
     return started
 
 
+def test_the_runs_of_a_repeating_job_are_listed_under_the_ids_that_they_start_with():
+    owner, times = Member("owner"), parse_start_times("22:00", "day", "Europe/Berlin", NOW)
+    plan = owner.timetable.add(JobPlan(JobTicket(owner.id, NOW), "job.wit", times, "", ("0" * 64, 0), 1), "1", NOW)
+    started, due = [], times.first
+    for _ in range(3):  # the clocks change in between
+        assert owner.timetable.list_runs(plan) == started
+        runs_between([owner], due - 10)
+        started.append(owner.timetable.progress(plan).job)
+        due = times.next_after(due)
+    assert owner.timetable.list_runs(plan) == started and len(set(started)) == 3
+
+
 def test_a_daily_job_runs_once_a_day_and_counts_missed_runs():
     owner = Member("owner")
     keeper, guest = Member("keeper", owner, MeshRole.MEMBER), Member("guest", owner, MeshRole.GUEST)

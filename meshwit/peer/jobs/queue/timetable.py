@@ -34,6 +34,8 @@ ASLEEP_S: Final = 10.0
 """A longer gap between ticks means that the device slept."""
 LATE_S: Final = 300.0
 """A run that starts later than this is reported."""
+RUNS_LISTED_S: Final = 31 * 86_400
+"""A device that is off for longer sends no notifications for the earlier runs of a repeating job."""
 
 
 class JobPlan(msgspec.Struct, frozen=True):
@@ -179,6 +181,15 @@ class Timetable:
         """When the next run is due, apart from `after`; None if no run is left."""
         progress = self.progress(plan)
         return None if progress.cancelled else self.plans[plan].times.next_after(progress.due)
+
+    def list_runs(self, plan: str) -> list[str]:
+        """The ids of a repeating plan's recent runs, the latest last. One that was missed has an id, but no job."""
+        times, latest = self.plans[plan].times, self.progress(plan).due
+        runs, moment = [], latest - RUNS_LISTED_S
+        while times.weekdays and (due := times.next_after(moment)) is not None and due <= latest:
+            runs.append(derived_id(plan, int(due)))
+            moment = due
+        return runs
 
     def awaited(self, plan: str) -> str:
         """The job that a plan still waits for, if any."""
