@@ -31,7 +31,7 @@ class ServedEngine:
         self._thread = threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True)
 
     async def _serve(self) -> None:
-        self._loop = asyncio.get_running_loop()
+        self.loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
         async with JobEngine(self._registry, self._settings, name=DEN.name) as self.engine:
             jobs = JobRequests(self.engine, Roster(), self._home)
@@ -51,7 +51,7 @@ class ServedEngine:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._loop.call_soon_threadsafe(self._stop.set)
+        self.loop.call_soon_threadsafe(self._stop.set)
         self._thread.join(30)
         assert not self._thread.is_alive()
 
@@ -61,7 +61,7 @@ class ServedEngine:
         async def answer() -> Any:
             return question(self.engine)
 
-        return asyncio.run_coroutine_threadsafe(answer(), self._loop).result(30)
+        return asyncio.run_coroutine_threadsafe(answer(), self.loop).result(30)
 
     @property
     def client(self) -> ControlClient:

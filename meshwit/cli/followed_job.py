@@ -19,6 +19,7 @@ from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.output.watching import RecentEventFilter, make_watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_job import check_names, report_peer_errors
+from meshwit.cli.written_files import fetch_written
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.in_process_peer import in_process_peer
@@ -113,7 +114,10 @@ def _follow(
         # Whoever names a folder asks for this job's files there, whatever it holds by then.
         since = asked_at if options.given_out is not None else _find_start(client, view)
         owner = ResultOwner(view.id, view.label, since)
+        with report_peer_errors():
+            errors = fetch_written(client, view, options, owner, has_written=watching.written is not None)
         results = collect(outcome, job, script.compiled.offer.types, options.out, options.only, owner)
+        results.errors.extend(errors)
         _report_delivery(client, view, results)
         if options.given_out is not None and not (options.only or results.errors):
             accept_as_delivered(client, view, quiet=options.quiet)

@@ -24,7 +24,7 @@ from meshwit.lang.parameter_parsing import (
     element_of,
     existing_file,
     is_media_collection,
-    parse_parameter,
+    parse_named,
     read_items,
     read_scalar,
     usage_text,
@@ -35,8 +35,11 @@ from meshwit.lazy import lazy_module
 if TYPE_CHECKING:
     import difflib
     import tomllib
+
+    from meshwit.plugins.file_access import parameter_files
 else:
     difflib, tomllib = lazy_module("difflib"), lazy_module("tomllib")
+    parameter_files = lazy_module("meshwit.plugins.file_access.parameter_files")
 
 PREFIX = "param."
 """`--param.json x` sets the parameter `json`, since `--json` is an option of the command."""
@@ -100,9 +103,9 @@ def read_parameters(
         if name not in by_name:
             raise unknown_parameter_error(name, parameters, types)
         try:
-            values[name] = parse_parameter(times, types[by_name[name].type])
+            values[name] = parse_named(by_name[name], times, types, parameter_files.LocalFiles(Path()))
         except ValueError as reason:
-            raise CommandError(f"parameter `{name}` ({by_name[name].type}): {reason}") from None
+            raise CommandError(str(reason)) from None
     return values
 
 
@@ -160,7 +163,7 @@ def _from_file(value: Any, kind: ScriptType, folder: Path) -> object:
     if kind.media and not isinstance(kind, CollectionType):
         return existing_file(folder / value)
     if element_of(kind) is not None and not is_media_collection(kind):
-        return read_items([value], kind)
+        return read_items([value], kind, parameter_files.LocalFiles(Path()))
     return read_scalar(value.strip(), kind) if kind.name == "Bool" or kind.name in NUMBERS else value
 
 

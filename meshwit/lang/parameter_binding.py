@@ -7,7 +7,7 @@ import datetime
 import difflib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from meshwit.blob import BlobSource
 from meshwit.files.media_types import media_type_of
@@ -27,6 +27,12 @@ from meshwit.moved_modules import use_released_name
 
 class ParameterError(ValueError):
     """A parameter is missing, unknown or of the wrong type; the message is human-readable."""
+
+
+class BoundValue(NamedTuple):
+    """A value that a job has had before. It is no literal, so it is only checked against the parameter's type."""
+
+    value: Any
 
 
 def named_job(script: ir.CompiledScript, name: str | None) -> ir.CheckedJob:
@@ -104,6 +110,8 @@ def _to_builtin(value: Any, *, is_table: bool) -> Any:
 
 
 def _convert(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
+    if isinstance(value, BoundValue):
+        return None if value.value is None else kind.coerce(value.value)
     is_list = isinstance(kind, CollectionType) or kind.name == "Array"
     takes_column = is_list or kind.name == "Vector"
     if is_instance(value, "pandas.DataFrame"):

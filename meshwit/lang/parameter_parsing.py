@@ -1,7 +1,7 @@
 """Parse user-typed parameter values by parameter type (syntax only).
 
 - `String`, dates, colours and similar types take the string unchanged;
-- a file type (`Blob`, `Image`, `Video`) takes it as a path;
+- a file type (`Blob`, `Image`, `Video`) takes it as a path or a pattern, which a `FileFinder` resolves;
 - numbers, `true`, `false` and `NULL` are parsed; a string that starts like JSON is parsed as JSON;
 - a collection takes `1,2,3`, inclusive ranges (`1:240`, `1:240:10`), and `[1, 2]`.
 
@@ -13,8 +13,9 @@ from __future__ import annotations
 import decimal
 import json
 import math
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from meshwit.lang.compiled_script import JobParameter
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, CollectionType, ScriptType
@@ -35,12 +36,32 @@ _RANGE = lazy_pattern(r"([+-]?\d+):([+-]?\d+)(?::([+-]?\d+))?")
 _WORDS: dict[str, bool | None] = {"true": True, "false": False, "null": None}
 
 
-def parse_parameter(times: list[list[str]], kind: ScriptType) -> object:
+class FileFinder(Protocol):
+    """The files that parameters may name."""
+
+    def exists(self, text: str) -> bool:
+        """Whether a file or folder has exactly this name."""
+
+    def find(self, text: str) -> list[Path]:
+        """The file of that name, or else those that `Files.Glob` finds. Raises ValueError if there is none."""
+
+
+def parse_named(
+    parameter: JobParameter, times: list[list[str]], types: Mapping[str, ScriptType], files: FileFinder
+) -> object:
+    """As `parse_parameter`, with errors that name the parameter."""
+    try:
+        return parse_parameter(times, types[parameter.type], files)
+    except ValueError as reason:
+        raise ValueError(f"parameter `{parameter.name}` ({parameter.type}): {reason}") from None
+
+
+def parse_parameter(times: list[list[str]], kind: ScriptType, files: FileFinder) -> object:
     """Parse a parameter from the strings given at each of its occurrences."""
     if element_of(kind) is not None:
         if not all(times):
             raise ValueError("a value is missing")
-        return [item for texts in times for item in read_items(texts, kind)]
+        return [item for texts in times for item in read_items(texts, kind, files)]
     if len(times) > 1:
         raise ValueError("it is given more than once")
     texts = times[0]
@@ -49,10 +70,15 @@ def parse_parameter(times: list[list[str]], kind: ScriptType) -> object:
     if len(texts) != 1:
         given = ", ".join(map(quote_text, texts[:3])) + (", …" if len(texts) > 3 else "")
         raise ValueError(f"it takes one value, not {len(texts)}: {given}" if texts else "a value is missing")
-    return read_scalar(texts[0], kind)
+    if not kind.media:
+        return read_scalar(texts[0], kind)
+    found = files.find(texts[0])
+    if len(found) > 1:
+        raise ValueError(f"it takes one file, but {quote_text(texts[0])} matches {len(found):,}")
+    return found[0]
 
 
-def read_items(texts: list[str], kind: ScriptType) -> list[object]:
+def read_items(texts: list[str], kind: ScriptType, files: FileFinder) -> list[object]:
     """Parse the strings into items, in order. Raises ValueError."""
     element = element_of(kind)
     items: list[object] = []
@@ -62,11 +88,13 @@ def read_items(texts: list[str], kind: ScriptType) -> list[object]:
             "%s counts as two numbers: one is %s", uncertain, uncertain.replace(",", ".")
         )
     for text in texts:
-        if text.lstrip().startswith("["):
-            items += [_json_item(item, element) for item in _parse_json(text)]
-        elif is_media_collection(kind):
-            items.append(existing_file(Path(text)))
-        elif element is not None and element.name == "String" and "," in text and (len(texts) > 1 or _is_file(text)):
+        if is_media_collection(kind):
+            items += _read_files(text, files)
+        elif text.lstrip().startswith("["):
+            items += _parse_json(text)
+        elif (
+            element is not None and element.name == "String" and "," in text and (len(texts) > 1 or files.exists(text))
+        ):
             items.append(text)  # separately given strings may contain commas
         else:
             for part in text.split(","):
@@ -76,11 +104,11 @@ def read_items(texts: list[str], kind: ScriptType) -> list[object]:
     return items
 
 
-def _is_file(text: str) -> bool:
-    try:
-        return Path(text).exists()
-    except (OSError, ValueError):
-        return False
+def _read_files(text: str, files: FileFinder) -> list[object]:
+    """The files of a name or pattern, or of a JSON array of them. `[ab].txt` is no array."""
+    is_array = text.lstrip().startswith("[") and text.rstrip().endswith("]")
+    names = _parse_json(text) if is_array else [text]
+    return [file for name in names for file in (files.find(name) if isinstance(name, str) else [name])]
 
 
 def _parse_range(text: str, element: ScriptType | None) -> list[object]:
@@ -102,9 +130,7 @@ def _parse_range(text: str, element: ScriptType | None) -> list[object]:
 
 
 def read_scalar(text: str, kind: ScriptType | None) -> object:
-    """Read one value. An unreadable one stays text, so that the conversion of the language reports it."""
-    if kind is not None and kind.media:
-        return existing_file(Path(text))
+    """Read a value that is no file. An unreadable one stays text, so that the language's conversion reports it."""
     if kind is not None and kind.name in VERBATIM:
         return text
     if text.lower() in _WORDS:
@@ -137,10 +163,6 @@ def _parse_json(text: str) -> Any:
         raise ValueError(f"this is not valid JSON: {reason.msg} at character {reason.pos + 1}") from None
     except (ValueError, RecursionError) as reason:
         raise ValueError(f"this JSON cannot be read: {reason}") from None
-
-
-def _json_item(item: Any, element: ScriptType | None) -> object:
-    return existing_file(Path(item)) if element is not None and element.media and isinstance(item, str) else item
 
 
 def existing_file(path: Path) -> Path:

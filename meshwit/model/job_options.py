@@ -76,6 +76,14 @@ class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
 NO_OPTIONS: Final = JobOptions()
 
 
+def parse_whole_number(text: str, option: str) -> int:
+    """The number that a user has typed for an option. Raises ValueError."""
+    try:
+        return int(text)
+    except ValueError:
+        raise ValueError(f"{option}: `{text}` is not a whole number") from None
+
+
 class JobTicket(msgspec.Struct, frozen=True, array_like=True):
     """Whose a job is and where it stands in that person's queue. It stays the same under every leader.
 

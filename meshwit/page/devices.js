@@ -1,10 +1,10 @@
 // The Devices view: activity, load and pending join requests.
 
 import { h } from './elements.js';
-import { actionHandler, button, jobAddress, titleOf } from './parts.js';
+import { button, jobAddress, titleOf } from './parts.js';
 import { callApi, isOwner, poll } from './peer.js';
 import { sharingPanel } from './sharing.js';
-import { table } from './tables.js';
+import { choiceField, table } from './tables.js';
 import { compareNames, formatBytes, formatCount, formatDuration, formatNumber, now } from './texts.js';
 
 const ONLINE_STATES = ['alive', 'suspect'];
@@ -240,15 +240,12 @@ export function devicesView(redraw, shared) {
       'label.steers.owns',
       null,
       'Tasks at a time ',
-      h(
-        'select',
-        {
-          key: `${peer.slots}`,
-          onchange: actionHandler(({ target }) => setSlots(peer, Number(target.value)), redraw),
-        },
-        Array.from({ length: Math.max(peer.slots, peer.cores) }, (_, index) =>
-          h('option', { value: index + 1, selected: index + 1 === peer.slots }, index + 1),
-        ),
+      choiceField(
+        'Tasks at a time',
+        peer.slots,
+        Array.from({ length: Math.max(peer.slots, peer.cores) }, (_, index) => index + 1),
+        (slots) => setSlots(peer, Number(slots)),
+        redraw,
       ),
     );
 

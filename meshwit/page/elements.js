@@ -4,8 +4,9 @@ const SVG = new Set(['svg', 'path', 'g', 'rect', 'line', 'circle', 'text', 'titl
 
 /**
  * Creates an element. `name` is a tag with classes, such as `p.quiet`. Properties starting with `on` are handlers,
- * `key` identifies the element among its siblings, and `keep` skips the update if its value is unchanged; the rest are
- * attributes. Children that are not nodes become text; `null`, `undefined` and `false` are dropped. With `keep`, the
+ * `key` identifies the element among its siblings, `keep` skips the update if its value is unchanged, and a field shows
+ * each new `current` value unless it `isEdited`; the rest are attributes.
+ * Children that are not nodes become text; `null`, `undefined` and `false` are dropped. With `keep`, the
  * only child may be a function that creates the children on demand.
  */
 export function h(name, properties, ...children) {
@@ -16,12 +17,13 @@ export function h(name, properties, ...children) {
   node.handlers = {};
   for (const [key, value] of Object.entries(properties ?? {})) {
     if (value === null || value === undefined || value === false) continue;
-    if (key === 'key' || key === 'keep') node[key] = value;
+    if (key === 'key' || key === 'keep' || key === 'current') node[key] = value;
     else if (key.startsWith('on')) node[key] = node.handlers[key] = value;
     else node.setAttribute(key, value === true ? '' : value);
   }
   if (typeof children[0] === 'function') [node.make] = children;
   else append(node, children);
+  if ('current' in node) node.value = node.current;
   return node;
 }
 
@@ -67,7 +69,8 @@ function reconcile(parent, nodes) {
       continue;
     }
     if (old === cursor) cursor = cursor.nextSibling;
-    else parent.insertBefore(old, cursor);
+    else if (!old.contains(document.activeElement)) parent.insertBefore(old, cursor);
+    else cursor = skipTo(old, cursor);
     updateNode(old, node);
   }
   while (cursor) {
@@ -75,6 +78,14 @@ function reconcile(parent, nodes) {
     cursor.remove();
     cursor = next;
   }
+}
+
+/** Moves the siblings from `cursor` up to a node behind it, since moving the node itself would take its focus. */
+function skipTo(node, cursor) {
+  const skipped = [];
+  for (let sibling = cursor; sibling && sibling !== node; sibling = sibling.nextSibling) skipped.push(sibling);
+  node.after(...skipped);
+  return node.nextSibling;
 }
 
 /** Attributes that the user can change. */
@@ -97,4 +108,7 @@ function updateNode(old, node) {
   for (const name of Object.keys({ ...old.handlers, ...node.handlers })) old[name] = node.handlers[name] ?? null;
   old.handlers = node.handlers;
   reconcile(old, [...node.childNodes]);
+  if (old.current === node.current) return;
+  old.current = node.current;
+  if (!old.isEdited && old.value !== String(node.current)) old.value = node.current;
 }

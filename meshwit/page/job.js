@@ -8,6 +8,7 @@ import { itemsSection } from './items.js';
 import { JobStory } from './job_story.js';
 import { capitalize, fileOf, hasOwnScript, nounOf, numberOf, reword } from './kinds.js';
 import { outputSection } from './output.js';
+import { entriesOf } from './parameters.js';
 import {
   button,
   deliveryText,
@@ -36,6 +37,7 @@ import {
   listSome,
   now,
 } from './texts.js';
+import { listWritten, writtenSection } from './written.js';
 
 /** States in which a job has an outcome. An interrupted job has none yet. */
 const ACTIVE_STATES = ['running', 'paused'];
@@ -64,20 +66,15 @@ export function jobView(redraw, shared, id, place) {
   let isMissing = false;
   let script = null;
   let results = null;
+  let written = null;
   let explanation = null;
   let stopEvents = () => {};
   let isFollowed = false;
   const startTime = () => (ACTIVE_STATES.includes(view.state) ? now() - view.elapsed_s : view.started);
-  const outputPanel = outputSection(redraw, id, names);
+  const isOver = () => view !== null && ENDED_STATES.includes(view.state);
+  const outputPanel = outputSection(redraw, id, names, isOver);
   const itemsPanel = itemsSection(redraw, id, () => view);
-  const lanes = timelineSection(
-    redraw,
-    id,
-    startTime,
-    () => view !== null && ENDED_STATES.includes(view.state) && view.elapsed_s,
-    attempts,
-    names,
-  );
+  const lanes = timelineSection(redraw, id, startTime, () => isOver() && view.elapsed_s, attempts, names);
 
   const refresh = async () => {
     const found = await callApi('find', { like: id });
@@ -94,6 +91,7 @@ export function jobView(redraw, shared, id, place) {
     if (view.state === 'failed' || (view.state === 'completed' && view.failed)) markSeen(id);
     if (ACTIVE_STATES.includes(view.state)) script ??= await callApi(`jobs/${encodeURIComponent(id)}/script`);
     else if (results === null && ENDED_STATES.includes(view.state)) {
+      if (hasOwnScript(view)) written ??= await listWritten(id);
       results = await callApi(`jobs/${encodeURIComponent(id)}/results`);
       script = results.script;
     }
@@ -110,14 +108,14 @@ export function jobView(redraw, shared, id, place) {
         story.apply(event);
         redraw();
       },
-      onEnd: () => redraw(),
+      isOver,
       onConnection: redraw,
     });
   }
 
   /** Resets the view after an ended job was resumed. */
   function reset() {
-    results = null;
+    results = written = null;
     story = new JobStory(names);
     isFollowed = false;
     stopEvents();
@@ -158,9 +156,19 @@ export function jobView(redraw, shared, id, place) {
     return { ...grid, total, linked, unverified, ...(labels ? byFrame(labels, grid.files, about) : { about }) };
   }
 
-  function runAgain() {
+  async function runAgain() {
+    const inputs = await callApi(`jobs/${encodeURIComponent(id)}/inputs`);
     const scriptFolder = /^([\\/]|\w:)/.test(script.filename) ? script.filename.replace(/[\\/][^\\/]*$/, '') : '';
-    setDraft({ ...script, folder: script.folder || scriptFolder });
+    setDraft({
+      text: script.text,
+      filename: script.filename,
+      job: script.job,
+      earlier: id,
+      entries: entriesOf(inputs.values),
+      folder: inputs.folder || scriptFolder,
+      earlierUpload: inputs.upload,
+      isUploadLost: inputs.is_upload_lost,
+    });
     location.hash = '#/start';
   }
 
@@ -348,6 +356,7 @@ export function jobView(redraw, shared, id, place) {
                 redraw,
               ),
             ),
+      hasOwnScript(view) && isOver() ? writtenSection(id, written, story.written, placeOfFiles()) : null,
       lanes.draw(),
       sharesSection(story.planned, view.peers),
       story.lines.length ? outputPanel.draw(story, view.started) : null,
@@ -356,6 +365,8 @@ export function jobView(redraw, shared, id, place) {
       scriptSection(isLive),
     ];
   }
+
+  const placeOfFiles = () => `${script?.folder || 'its working folder'} on ${view.submitter}`;
 
   const isResolved = () => view.state === 'completed' && !view.failed;
 
@@ -381,9 +392,9 @@ export function jobView(redraw, shared, id, place) {
           ),
           cause.text ? h('pre', null, cause.text) : null,
           (view.state === 'failed' || (view.state === 'completed' && view.failed)) &&
-          cause.skipped.size &&
-          !isResolved() &&
-          !view.program
+            cause.skipped.size &&
+            !isResolved() &&
+            !view.program
             ? h(
                 'p.actions',
                 null,

@@ -22,6 +22,8 @@ export class JobStory {
   wait = null;
   /** Seconds between earlier ends of the job and its resumptions. */
   idle = 0;
+  /** The event that names the files which the script wrote. */
+  written = null;
   #lastAt = 0;
 
   /** `names` has `number(index)` and `item(index)` for items, `line(number)`, `hasOwnScript()` and `reword(message)`. */
@@ -90,6 +92,9 @@ export class JobStory {
         break;
       case 'warning':
         this.addLines(event, this.names.line(event.line), `${event.message}: ${event.help}`);
+        break;
+      case 'written':
+        this.written = event;
         break;
       case 'rewritten':
         this.addLines(event, '', `written more than once, the last write wins: ${Object.keys(event.files).join(', ')}`);

@@ -4,7 +4,7 @@ import { devicesView } from './devices.js';
 import { draw, h } from './elements.js';
 import { jobView } from './job.js';
 import { jobsView } from './jobs.js';
-import { authenticate, callApi, follow, hasAccessLevel, lostSince, noteAnswer, poll } from './peer.js';
+import { authenticate, callApi, follow, forgetTickets, hasAccessLevel, lostSince, noteAnswer, poll } from './peer.js';
 import { peopleView } from './people.js';
 import { queueView } from './queue.js';
 import { startView } from './start.js';
@@ -121,19 +121,23 @@ function subscribe() {
     shared.mesh = await callApi('mesh');
     redraw();
   };
-  const onEnd = (reason) => (reason?.status === 401 ? disconnect('This browser’s access has ended.') : 'again');
-  const onRefusal = (reason) => onEnd(reason) && noteAnswer(false);
+  const onRefusal = (reason) => reason.status === 401 && disconnect('This browser’s access has ended.');
+  const onFailure = (reason) => {
+    onRefusal(reason);
+    noteAnswer(false);
+  };
+  forgetTickets(); // a hidden tab does not notice a restart
   stops = hasAccessLevel('steer')
     ? [
         poll(2000, () =>
           fetchMesh()
-            .then(() => noteAnswer(true), onRefusal)
+            .then(() => noteAnswer(true), onFailure)
             .then(redraw),
         ),
       ]
     : [
         poll(5000, fetchMesh),
-        follow('events', { onEvent: () => fetchMesh().catch(() => {}), onConnection: redraw, onEnd }),
+        follow('events', { onEvent: () => fetchMesh().catch(() => {}), onConnection: redraw, onRefusal }),
       ];
   navigate();
 }

@@ -10,7 +10,8 @@ const BLOCK_LINES = 50;
 /** Delay between the last keystroke and the search. */
 const PAUSE_MS = 300;
 
-export function outputSection(redraw, job, names) {
+/** `isOver` returns whether the job has ended. */
+export function outputSection(redraw, job, names, isOver) {
   let found = null;
   let searches = 0;
   let timer = 0;
@@ -26,7 +27,7 @@ export function outputSection(redraw, job, names) {
         matches.apply(event);
         redraw();
       };
-      const options = { onEvent, onEnd: () => redraw(), onConnection: redraw, search: query };
+      const options = { onEvent, isOver, onConnection: redraw, search: query };
       stopSearch = follow(`jobs/${encodeURIComponent(job)}/events`, options);
     }
     redraw();

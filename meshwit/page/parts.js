@@ -42,6 +42,13 @@ export function progressBar({ done, total, failed = 0, ...expected }, isRunning 
   ];
 }
 
+/** Shows why a request to the peer has failed. Throws any other error. */
+export function showFailure(reason) {
+  if (reason instanceof ApiError) showNotification(reason.message, reason.hint);
+  else if (reason instanceof TypeError) showNotification('The peer is not responding.');
+  else throw reason;
+}
+
 /** Wraps a request to the peer in an event handler that reports the result. */
 export function actionHandler(action, redraw) {
   return async (event) => {
@@ -52,9 +59,7 @@ export function actionHandler(action, redraw) {
       const message = await action(event);
       if (typeof message === 'string' && message) showNotification(message);
     } catch (reason) {
-      if (reason instanceof ApiError) showNotification(reason.message, reason.hint);
-      else if (reason instanceof TypeError) showNotification('The peer is not responding.');
-      else throw reason;
+      showFailure(reason);
     } finally {
       pressed.disabled = pressed.isBusy = false;
       redraw();

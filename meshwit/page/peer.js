@@ -86,18 +86,25 @@ export const lostSince = () => (broken.size ? Math.min(...broken.values()) : 0);
 
 /** Records whether a polled request was answered, for links that may not follow the events of the mesh. */
 export const noteAnswer = (isAnswered) =>
-  isAnswered ? broken.delete(callApi) && ticketUrls.clear() : broken.set(callApi, broken.get(callApi) ?? now());
+  isAnswered ? broken.delete(callApi) && forgetTickets() : broken.set(callApi, broken.get(callApi) ?? now());
 
 /**
- * Follows an event stream until it ends or is stopped. A lost or silent connection is reopened and resumes after the
- * last event. `search` limits the stream to matching output. `onConnection` is called when the connection breaks, fails
- * again or recovers.
+ * Follows an event stream, and reopens it after the last event whenever it ends: a peer that stops ends its streams just
+ * as a job does. The last request is one that began after `isOver` had become true. `search` limits the stream to
+ * matching output. `onConnection` is called when the connection breaks, fails again or recovers, and `onRefusal` with
+ * an error response.
  */
-export function follow(name, { onEvent, onEnd = () => {}, onConnection, search = '' }) {
+export function follow(name, { onEvent, onConnection, onRefusal = () => {}, isOver = () => false, search = '' }) {
   let controller = new AbortController();
   let isStopped = false;
   let after = 0;
   const stream = Symbol(name);
+
+  function noteConnected() {
+    if (!broken.delete(stream)) return;
+    forgetTickets();
+    onConnection();
+  }
 
   async function read() {
     const url = `${API}${name}?${new URLSearchParams({ beat: BEAT_S, after, ...(search && { search }) })}`;
@@ -113,10 +120,7 @@ export function follow(name, { onEvent, onEnd = () => {}, onConnection, search =
         const { done, value } = await reader.read();
         if (done) return;
         clearTimeout(silence);
-        if (broken.delete(stream)) {
-          ticketUrls.clear(); // a restarted peer has another key for tickets
-          onConnection();
-        }
+        noteConnected();
         text += value;
         let first = 0;
         let began = performance.now();
@@ -142,14 +146,21 @@ export function follow(name, { onEvent, onEnd = () => {}, onConnection, search =
 
   (async () => {
     while (!isStopped) {
+      const isLast = isOver();
       try {
         await read();
-        if (isStopped || onEnd() !== 'again') break;
+        if (isLast) break;
       } catch (reason) {
-        if (isStopped || (reason instanceof ApiError && onEnd(reason) !== 'again')) break;
+        if (isStopped) break;
+        if (reason instanceof ApiError) {
+          noteConnected();
+          onRefusal(reason);
+          if (isLast) break;
+        } else {
+          if (!broken.has(stream)) broken.set(stream, now());
+          onConnection();
+        }
       }
-      if (!broken.has(stream)) broken.set(stream, now());
-      onConnection();
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }
     if (broken.delete(stream)) onConnection();
@@ -194,6 +205,9 @@ export function poll(ms, action) {
 const ticketUrls = new Map();
 let wanted = new Set();
 let waiting = new Set();
+
+/** Call this if the peer may have restarted, since it then has another key for tickets. */
+export const forgetTickets = () => ticketUrls.clear();
 
 /**
  * Returns the URL of a result file, or '' until the peer has issued a ticket for it, at which point `redraw` is called.

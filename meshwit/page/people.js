@@ -4,7 +4,7 @@ import { h } from './elements.js';
 import { balancesSection, lendingSection } from './exchange.js';
 import { button } from './parts.js';
 import { callApi, hasAccessLevel, isOwner, poll } from './peer.js';
-import { numberField, saveHandler, table } from './tables.js';
+import { choiceField, numberField, table } from './tables.js';
 import { listSome } from './texts.js';
 
 const ROLES = ['admin', 'member', 'guest', 'viewer'];
@@ -38,22 +38,14 @@ export function peopleView(redraw) {
       ? `link on ${person.links.join(', ')}`
       : listSome(person.devices.map((device) => `${device.name}${device.online ? '' : ' (offline)'}`));
     if (!isAdmin) return [person.id, name, person.role, devices, person.weight, person.slots_max || 'none'];
+    const roles = [...new Set([...ROLES, person.role])];
     const question = `Remove ${person.name} and their ${hasLink ? 'link' : 'devices'}? Their unfinished jobs are cancelled.`;
     return [
       person.id,
       name,
-      h(
-        'select',
-        {
-          key: person.role,
-          disabled: hasLink,
-          'aria-label': `Role of ${person.name}`,
-          onchange: saveHandler(person.role, (role) => set({ role }), redraw),
-        },
-        [...new Set([...ROLES, person.role])].map((role) => h('option', { selected: role === person.role }, role)),
-      ),
+      choiceField(`Role of ${person.name}`, person.role, roles, (role) => set({ role }), redraw, hasLink),
       devices,
-      numberField(`Weight of ${person.name}`, person.weight, (weight) => set({ weight }), redraw),
+      numberField(`Weight of ${person.name}`, person.weight, (weight) => set({ weight }), redraw, 'any'),
       numberField(`Slot limit of ${person.name}`, person.slots_max || '', (limit) => set({ slots_max: limit }), redraw),
       person.me ? null : button('Remove', () => callApi('people/remove', { name: person.id }), { redraw, question }),
     ];

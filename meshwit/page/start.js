@@ -1,8 +1,9 @@
 // The Start view: a form for an uploaded scene, or a script editor with live diagnostics, a parameter form and a plan preview.
 
 import { h } from './elements.js';
+import { lostNotice, parameterField, requestFields } from './parameters.js';
 import { button, showNotification } from './parts.js';
-import { callApi, hasAccessLevel } from './peer.js';
+import { ApiError, callApi, hasAccessLevel } from './peer.js';
 import { Upload } from './upload.js';
 
 const EXAMPLE = `Job:Main(Int:n = 100)
@@ -11,6 +12,8 @@ const EXAMPLE = `Job:Main(Int:n = 100)
 }
 `;
 
+/** The peer accepts a little more in one request. */
+const REQUEST_BYTES_MAX = 65000;
 const SCRIPT_BYTES_MAX = 60000;
 
 const BORROWING = [
@@ -20,23 +23,21 @@ const BORROWING = [
   ['unchecked', 'Yes, even if results cannot be checked'],
 ];
 
-const TYPE_LABELS = new Map([
-  ['Blob', 'file'],
-  ['BlobCollection', 'files'],
-]);
+const CHECK_AGAIN_MS = 1000;
 
-/** The current draft, kept when switching views. */
-let draft = { text: '', filename: 'script.wit', job: '', parameters: {}, folder: '', number: 0 };
+/** The current draft, kept when switching views. `entries` are those of `parameters.js`. */
+let draft = { text: '', filename: 'script.wit', job: '', entries: new Map(), folder: '', number: 0 };
 
 /** Replaces the draft with a script from a file or an earlier job. */
 export function setDraft(found) {
-  draft = { job: '', parameters: {}, folder: '', ...found, number: draft.number + 1 };
+  draft = { job: '', entries: new Map(), folder: '', ...found, number: draft.number + 1 };
 }
 
 export function startView(redraw) {
   let checked = null;
   let plan = null;
   let timer = 0;
+  let isStopped = false;
 
   function change(changes) {
     Object.assign(draft, changes);
@@ -49,7 +50,11 @@ export function startView(redraw) {
     clearTimeout(timer);
     timer = setTimeout(async () => {
       const { text, filename } = draft;
-      checked = text.trim() ? await callApi('check', { text, filename }).catch(() => checked) : null;
+      try {
+        checked = text.trim() ? await callApi('check', { text, filename }) : null;
+      } catch (reason) {
+        if (!(reason instanceof ApiError || isStopped)) check(CHECK_AGAIN_MS); // the peer may be restarting
+      }
       redraw();
     }, delay);
   }
@@ -58,12 +63,17 @@ export function startView(redraw) {
   /** Takes a scene, a script, or files for the script that is open. */
   async function open({ target }) {
     const upload = new Upload(target.files);
+    const isFolder = target.webkitdirectory;
     target.value = '';
     const [[script], [scene]] = [upload.paths('.wit'), upload.paths('.blend')];
     const file = upload.files.get(script);
     if (file?.size > SCRIPT_BYTES_MAX) showNotification(`${script} is too long for the browser.`, 'Use meshwit run.');
     else if (file)
-      setDraft({ text: await file.text(), filename: file.name, upload: upload.files.size > 1 ? upload : null });
+      setDraft({
+        text: await file.text(),
+        filename: file.name,
+        upload: isFolder || upload.files.size > 1 ? upload : null,
+      });
     else if (upload.files.size) change({ upload, scene });
     check(0);
     redraw();
@@ -74,48 +84,49 @@ export function startView(redraw) {
     check(0);
   }
 
-  function queueOptions() {
-    const at = draft.at ? `${draft.at} ${Intl.DateTimeFormat().resolvedOptions().timeZone}` : '';
-    const borrowing = {
-      borrow: Boolean(draft.borrow),
-      verify_all: draft.borrow === 'all',
-      keep_unchecked: draft.borrow === 'unchecked',
+  /** The fields `queue` and `typed` of a request. The peer parses what was typed, as for the command line. */
+  function optionFields() {
+    const { title = '', priority = '', at = '', borrow = '' } = draft;
+    return {
+      queue: {
+        title,
+        at: at.trim(),
+        borrow: Boolean(borrow),
+        verify_all: borrow === 'all',
+        keep_unchecked: borrow === 'unchecked',
+      },
+      typed: { priority, zone: Intl.DateTimeFormat().resolvedOptions().timeZone ?? '' },
     };
-    return { title: draft.title ?? '', priority: Number(draft.priority ?? 0), at, ...borrowing };
   }
 
   async function submitRender() {
     const upload = await draft.upload.send(redraw);
     showNotification('Reading the scene…');
-    const { scene: path, frames = '', percent } = draft;
-    const id = await callApi('render', {
-      upload,
-      path,
-      frames,
-      percent: Number(percent || 100),
-      queue: queueOptions(),
-    });
+    const { scene: path, frames = '', percent = '' } = draft;
+    const id = await callApi('render', { upload, path, frames, typed_percent: percent, ...optionFields() });
     change({ upload: null, scene: null, borrow: '' });
     location.hash = `#/jobs/${encodeURIComponent(id)}`;
     return 'The scene is submitted.';
   }
 
   const buildRequest = async () => {
-    const { text, filename, folder } = draft;
-    const job = selectedJob()?.name ?? '';
-    const names = new Set(selectedJob()?.parameters.map((parameter) => parameter.name));
-    const parameters = Object.fromEntries(
-      Object.entries(draft.parameters).filter(([name, value]) => names.has(name) && value !== ''),
-    );
-    return {
+    const { text, filename, folder, earlier = '', earlierUpload = '' } = draft;
+    checked = await callApi('check', { text, filename }); // the form may be older than the last keystroke
+    const request = {
       text,
       filename,
-      job,
-      parameters,
+      job: selectedJob()?.name ?? '',
+      ...requestFields(selectedJob(), draft.entries),
+      earlier,
       folder,
-      queue: queueOptions(),
-      upload: (await draft.upload?.send(redraw)) ?? '',
+      ...optionFields(),
     };
+    if (new Blob([JSON.stringify(request)]).size > REQUEST_BYTES_MAX)
+      throw new ApiError(413, {
+        message: 'The script and the typed values are too long for the browser.',
+        hint: 'Upload long values as files, or use meshwit run.',
+      });
+    return { ...request, upload: (await draft.upload?.send(redraw)) ?? earlierUpload };
   };
   const selectedJob = () => checked?.jobs.find((job) => job.name === draft.job) ?? checked?.jobs[0];
 
@@ -174,11 +185,25 @@ export function startView(redraw) {
         )
       : null;
 
-  const field = (title, value, hint, oninput, key) =>
-    h('label', { key }, h('span', null, title), h('input', { type: 'text', value, placeholder: hint, oninput }));
+  const option = (title, name, placeholder) =>
+    h(
+      'label',
+      { key: `${draft.number} ${name}` },
+      h('span', null, title),
+      h('input', {
+        type: 'text',
+        value: draft[name] ?? '',
+        placeholder,
+        oninput: (event) => change({ [name]: event.target.value }),
+      }),
+    );
 
-  const option = (title, name, hint) =>
-    field(title, draft[name] ?? '', hint, (event) => change({ [name]: event.target.value }), `${draft.number} ${name}`);
+  function uploadStatus() {
+    if (draft.upload) return draft.upload.draw();
+    if (draft.earlierUpload) return h('p.quiet', { key: 'earlier' }, 'It starts with the same files as before.');
+    const lost = 'The uploaded files are not stored on this device any more. Open them again.';
+    return draft.isUploadLost ? h('p.notice', { key: 'lost', role: 'alert' }, lost) : null;
+  }
 
   const borrowFields = () => [
     h(
@@ -251,23 +276,9 @@ export function startView(redraw) {
             ),
           )
         : null,
+      lostNotice(job, draft.entries),
       job.parameters.map((parameter) =>
-        field(
-          [
-            parameter.name,
-            h(
-              'small',
-              null,
-              ` ${TYPE_LABELS.get(parameter.type) ?? parameter.type}${parameter.is_required ? ', required' : ''}`,
-            ),
-          ],
-          draft.parameters[parameter.name] ?? '',
-          parameter.type === 'String' && parameter.is_required
-            ? ''
-            : parameter.usage.replace(/^= /, '').replace(/^"(.*)"$/, '$1'),
-          (event) => change({ parameters: { ...draft.parameters, [parameter.name]: event.target.value } }),
-          `${draft.number} ${job.name} ${parameter.name}`,
-        ),
+        parameterField(parameter, draft.entries, `${draft.number} ${job.name} ${parameter.name}`, change),
       ),
       hasAccessLevel('steer') ? null : option('Working folder', 'folder', 'none'),
       queueFields(),
@@ -312,10 +323,15 @@ export function startView(redraw) {
           ),
         ),
       ),
-      draft.upload?.draw(),
+      uploadStatus(),
       draft.scene ? sceneForm() : [editor(), diagnostics(), job ? form(job) : null],
     ];
   }
 
-  return { draw: renderPage, stop: () => clearTimeout(timer) };
+  function stop() {
+    isStopped = true;
+    clearTimeout(timer);
+  }
+
+  return { draw: renderPage, stop };
 }

@@ -40,7 +40,7 @@ from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lazy import lazy_module
-from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.job_options import NO_OPTIONS, JobOptions, parse_whole_number
 
 if TYPE_CHECKING:
     from meshwit.client.jobs import compiling
@@ -62,7 +62,7 @@ EPILOG = """\b
 Parameters of the script:
   --frames 1:240          1 to 240, both included; 1:240:10 takes every tenth
   --sizes 1,2,3           a collection; also --sizes 1 2 3, or --sizes '[1, 2, 3]'
-  --scene room.xml        a file, for a Blob, an Image or a Video
+  --scene room.xml        a file, for a Blob, an Image or a Video; a collection also takes 'in/*.jpg'
   --fast, --fast false    a Bool
   --param.json x          a parameter with the name of an option above, here `json`;
                           everything after a lone -- is a parameter too
@@ -273,9 +273,9 @@ def _parse_like(earlier: object, text: str, option: str) -> object:
     if isinstance(earlier, tuple):
         return (*earlier, text)
     try:
-        return int(text) if isinstance(earlier, int) else text
-    except ValueError:
-        raise CommandError(f"--{option}: `{text}` is not a whole number") from None
+        return parse_whole_number(text, f"--{option}") if isinstance(earlier, int) else text
+    except ValueError as reason:
+        raise CommandError(str(reason)) from None
 
 
 def _warn_shadowed_parameters(job: CheckedJob, options: RunOptions) -> None:

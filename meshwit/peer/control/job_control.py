@@ -1,4 +1,4 @@
-"""Start, pause, resume or cancel a job by a single request, without following it."""
+"""Check, plan, pause, resume or cancel a job by a single request, without following it."""
 
 from __future__ import annotations
 
@@ -69,10 +69,3 @@ async def check_script(jobs: JobsApi, asked: TypedScript) -> CheckedScript:
 async def plan_job(jobs: JobsApi, asked: TypedJob) -> list[str]:
     """Each device's share of each Grid step, as human-readable lines; runs nothing."""
     return await jobs.plan(await jobs.typed(asked))
-
-
-async def start_job(jobs: JobsApi, asked: TypedJob) -> str:
-    """Start a job, and return its id."""
-    run = await jobs.submit(await jobs.typed(asked), ignore_event)
-    run.detach()
-    return run.id

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from meshwit.model.job_options import NO_OPTIONS, JobOptions
+from meshwit.model.job_options import NO_OPTIONS, JobOptions, parse_whole_number
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_script import JobScript
 
@@ -18,15 +18,35 @@ class TypedScript(msgspec.Struct, frozen=True):
     filename: str = "script.wit"
 
 
+class TypedOptions(msgspec.Struct, frozen=True):
+    """Options as a user has typed them.
+
+    Attributes:
+        priority: replaces that of the job's other options, unless it is empty.
+        zone: the user's time zone, for a start time that names none. Empty for that of this device.
+    """
+
+    priority: str = ""
+    zone: str = ""
+
+    def apply_to(self, options: JobOptions) -> JobOptions:
+        """Return the options with these. Raises ValueError."""
+        if not self.priority.strip():
+            return options
+        return msgspec.structs.replace(options, priority=parse_whole_number(self.priority, "priority"))
+
+
 class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
     """A job of a script, with its parameters as strings, as `meshwit run` takes them.
 
     Attributes:
         job: its name; empty for the first one.
         parameters: by name; the others keep their defaults.
+        earlier: the id of a job whose values the parameters in `kept` take.
         folder: an absolute path; activities may read and write there. Empty for none.
         files: parameters may name files of this device.
-        upload: if given, file parameters name its files instead, by paths or patterns.
+        upload: if given, file parameters name its files instead, by paths or patterns. Without `folder`, the job
+            works in a copy of it.
         queue, guest, full_access: see `Submission`.
     """
 
@@ -34,12 +54,66 @@ class TypedJob(msgspec.Struct, frozen=True, kw_only=True):
     filename: str = "script.wit"
     job: str = ""
     parameters: dict[str, str] = {}
+    earlier: str = ""
+    kept: list[str] = []
     folder: str = ""
     files: bool = True
     upload: str = ""
     queue: JobOptions = NO_OPTIONS
+    typed: TypedOptions = TypedOptions()
     guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
     full_access: bool = False
+
+
+class EarlierValue(msgspec.Struct, frozen=True):
+    """The value that a parameter had in an earlier job.
+
+    Attributes:
+        is_kept: `TypedJob.kept` may name it. With neither this nor `text`, the value is unknown.
+        text: gives the same value when it is typed; None if no text does, or if it would be too long.
+        summary: the beginning of the value, for display.
+    """
+
+    name: str
+    is_kept: bool
+    text: str | None = None
+    summary: str = ""
+
+
+class EarlierInputs(msgspec.Struct, frozen=True):
+    """What is needed to run a job again, besides its script.
+
+    Attributes:
+        values: of the parameters that may not have had their defaults.
+        folder, upload: as in `TypedJob`.
+        is_upload_lost: it had an upload, which is no longer stored on this device.
+    """
+
+    values: list[EarlierValue]
+    folder: str = ""
+    upload: str = ""
+    is_upload_lost: bool = False
+
+
+class WrittenFile(msgspec.Struct, frozen=True):
+    """A file in a job's working folder. Its `address` works without a token; only the first files have one."""
+
+    path: str
+    size: int
+    address: str
+
+
+class WrittenFiles(msgspec.Struct, frozen=True):
+    """The files that a job has created or changed in its copy of an upload.
+
+    Attributes:
+        folder: that copy; empty unless the job was started on this device with an upload.
+        archive: the address of a ZIP archive with all of them. It works without a token.
+    """
+
+    folder: str = ""
+    files: list[WrittenFile] = []
+    archive: str = ""
 
 
 class ParameterView(msgspec.Struct, frozen=True):

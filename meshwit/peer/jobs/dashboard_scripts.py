@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-import fnmatch
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from pathlib import Path
+from typing import Any
 
 from meshwit.files.blob_store import BlobStore
 from meshwit.lang.check.checker import compile_script, try_compile
-from meshwit.lang.compiled_script import CompiledScript
+from meshwit.lang.compiled_script import CheckedJob, CompiledScript
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
-from meshwit.lang.parameter_binding import bind_parameters, named_job
-from meshwit.lang.parameter_parsing import parse_parameter, usage_text
+from meshwit.lang.parameter_binding import BoundValue, bind_parameters, named_job
+from meshwit.lang.parameter_parsing import FileFinder, parse_named, usage_text
 from meshwit.lang.runtime.missing_modules import find_missing_modules, require_modules
-from meshwit.lang.types import ScriptType
 from meshwit.model.job_options import limited_guest
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.browser.uploads import upload_folder, uploaded_files
 from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
+from meshwit.plugins.file_access.parameter_files import LocalFiles, UploadedFiles
 
 
 def check_typed_script(asked: TypedScript, offer: Offer, elsewhere: Container[str] = ()) -> CheckedScript:
@@ -51,48 +51,49 @@ def _jobs(script: CompiledScript, offer: Offer) -> list[TypedJobView]:
     ]
 
 
-def make_submission(asked: TypedJob, offer: Offer, blobs: BlobStore, elsewhere: Container[str] = ()) -> Submission:
-    """Build a submission from the typed values, reading any files. Raises PeerError."""
+def make_submission(
+    asked: TypedJob, earlier: Mapping[str, Any], offer: Offer, blobs: BlobStore, elsewhere: Container[str] = ()
+) -> Submission:
+    """Build a submission from the typed values and those of `asked.earlier`, reading any files. Raises PeerError."""
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
         raise PeerError(f"there is no folder {asked.folder}", "use an absolute path, or leave it empty")
+    if lost := ", ".join(f"`{name}`" for name in asked.kept if name not in earlier):
+        raise PeerError(f"the earlier values of {lost} are no longer stored", "enter them again")
+    upload = upload_folder(asked.upload, asked.guest) if asked.upload else None
+    if upload is not None:
+        uploaded_files(upload)
+    is_local = asked.files and upload is None
+    files = LocalFiles(folder if asked.folder else None) if is_local else UploadedFiles(upload)
     try:
+        queue = asked.typed.apply_to(asked.queue)
         script = compile_script(asked.text, offer, asked.filename)
         job = named_job(script, asked.job or None)
         require_modules(script, elsewhere, job.name)
-        types = {each.name: offer.types[each.type] for each in job.parameters}
-        named = next((name for name in asked.parameters if name in types and types[name].media), None)
-        if named is not None and not (asked.files or asked.upload):
-            raise PeerError(f"`{named}` is a file: this link gives no access to those of this device")
-        values = {
-            name: _value(text, types[name], asked) if name in types else text for name, text in asked.parameters.items()
-        }
+        values = {name: BoundValue(earlier[name]) for name in asked.kept} | _parse(asked.parameters, job, offer, files)
         arguments = bind_parameters(job, (), values, offer, blobs)
     except ScriptError as error:
         raise PeerError(f"the script has errors: {error.diagnostics[0].message}") from None
     except ValueError as reason:  # includes ParameterError
         raise PeerError(str(reason)) from None
-    is_own_upload = asked.upload and not limited_guest(asked)
     # With its folder in the name, a script can be started again as it was.
     return Submission(
         text=asked.text,
         filename=str(folder / asked.filename) if asked.folder else asked.filename,
         job=job.name,
         arguments=arguments,
-        queue=asked.queue,
+        queue=queue,
+        zone=asked.typed.zone,
         guest=asked.guest,
         full_access=asked.full_access,
-        roots=(folder,) if asked.folder else (upload_folder(asked.upload, asked.guest),) if is_own_upload else (),
+        roots=(folder,) if asked.folder else (upload,) if upload and not limited_guest(asked) else (),
     )
 
 
-def _value(text: str, kind: ScriptType, asked: TypedJob) -> object:
-    if not (asked.upload and kind.media):
-        return parse_parameter([[text]], kind)
-    files = uploaded_files(upload_folder(asked.upload, asked.guest))
-    found = [files[text]] if text in files else [files[each] for each in fnmatch.filter(files, text)]
-    if kind.name.endswith("Collection") and found:
-        return found
-    if len(found) != 1:
-        raise PeerError(f"{text} names {len(found)} of the uploaded files")
-    return found[0]
+def _parse(texts: Mapping[str, str], job: CheckedJob, offer: Offer, files: FileFinder) -> dict[str, object]:
+    """Unknown names keep their text, so that binding reports them."""
+    return dict(texts) | {
+        each.name: parse_named(each, [[texts[each.name]]], offer.types, files)
+        for each in job.parameters
+        if each.name in texts
+    }

@@ -15,7 +15,7 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
 from meshwit.model.delivery import DeliveryTerms, JobKind
 from meshwit.model.display_text import one_line
-from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions
+from meshwit.model.job_options import NO_OPTIONS, TITLE_CHARS_MAX, JobOptions, parse_whole_number
 from meshwit.model.number_ranges import parse_number_ranges
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.api import JobsApi, PeerError, Submission
@@ -23,6 +23,7 @@ from meshwit.peer.control.browser.grants import SUBMITTING
 from meshwit.peer.control.browser.link_jobs import STARTING_RENDER
 from meshwit.peer.control.browser.uploads import BrowserUploads, upload_folder, uploaded_files
 from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.control.job_views import TypedOptions
 from meshwit.peer.control.json_routes import post_route
 from meshwit.peer.control.openapi import DescribedRoute
 from meshwit.plugins.blender.frame_lists import frame_labels
@@ -37,17 +38,23 @@ else:
     scene_archive = lazy_module("meshwit.plugins.blender.scene_archive")
 
 FRAMES_MAX: Final = 10_000
+PERCENT_MAX: Final = 1000
 KEEP_S: Final = 7 * 86_400.0
 
 
 class UploadedScene(msgspec.Struct, frozen=True):
-    """A `.blend` file by its path in an upload. `frames` are written as `10-50,80`; empty for the scene's."""
+    """A `.blend` file by its path in an upload. `frames` are written as `10-50,80`; empty for the scene's.
+
+    `typed_percent` replaces `percent`, unless it is empty.
+    """
 
     upload: str
     path: str
     frames: str = ""
-    percent: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+    percent: Annotated[int, msgspec.Meta(ge=1, le=PERCENT_MAX)] = 100
+    typed_percent: str = ""
     queue: JobOptions = NO_OPTIONS
+    typed: TypedOptions = TypedOptions()
     guest: Annotated[str, msgspec.Meta(max_length=64)] = ""
     full_access: bool = False
 
@@ -75,6 +82,7 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
     """Start to render an uploaded scene, delete the upload, and return the job's id."""
     folder, name = upload_folder(asked.upload, asked.guest), one_line(asked.path.rpartition("/")[2], TITLE_CHARS_MAX)
     try:
+        queue, percent = asked.typed.apply_to(asked.queue), _read_percent(asked)
         wanted = parse_number_ranges(asked.frames, "frame")[: FRAMES_MAX + 1]
         scene = await asyncio.to_thread(_pack, folder, asked.path, store)
     except (OSError, ValueError) as reason:
@@ -87,7 +95,7 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
             f"{name} uses files that were not uploaded: {missing}", "upload its folder, or pack them into it"
         )
     is_video = bool(plan.film) and plan.frames == list(range(plan.frames[0], plan.frames[-1] + 1))
-    settings = SceneSettingsValue(percent=asked.percent, needs=plan.needs)
+    settings = SceneSettingsValue(percent=percent, needs=plan.needs)
     work = Work(
         source=scene.hash,
         settings=settings,
@@ -112,13 +120,21 @@ async def render_upload(jobs: JobsApi, store: BlobSource, asked: UploadedScene) 
         guest=asked.guest,
         full_access=asked.full_access,
         keep_s=KEEP_S,
-        queue=msgspec.structs.replace(asked.queue, title=asked.queue.title or name),
+        queue=msgspec.structs.replace(queue, title=queue.title or name),
+        zone=asked.typed.zone,
         delivery=DeliveryTerms(JobKind.RENDER, details=(details.hash, details.size), may_expire=True),
     )
     run = await jobs.submit(submission, lambda _: None)
     run.detach()
     await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
     return run.id
+
+
+def _read_percent(asked: UploadedScene) -> int:
+    percent = parse_whole_number(asked.typed_percent, "size") if asked.typed_percent.strip() else asked.percent
+    if not 1 <= percent <= PERCENT_MAX:
+        raise ValueError(f"a size is between 1 and {PERCENT_MAX} percent, not {percent}")
+    return percent
 
 
 def _pack(folder: Path, path: str, store: BlobSource) -> Blob:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import time
 import urllib.error
 import urllib.request
 
 import pytest
 
+from meshwit.files.eviction import DAY_S
 from meshwit.plugins.discovery import installed
+from tests.mesh.devices import wait_for
 from tests.served_engine import ServedEngine
 
 SCRIPT = """Job:Main(Int:n = 3, String:word = "x", IntCollection:more = [1], String:end)
@@ -96,3 +100,30 @@ def test_number_beside_images_is_separate_result(served):
         ("returned 1", 1, ""),
         ("returned 2", 0, "3.25"),
     ]
+
+
+def test_only_values_that_survive_typing_are_offered_as_text(served):
+    script = 'Job:Main(String:s = "x", Object:o, Double:zero = 0.0, Int:same = 1, Long:big, String:gone = "g") { }'
+    typed = {"s": "", "o": '"12"', "zero": "-0.0", "same": "1", "big": str(2**53 + 1), "gone": "a\r\nb"}
+    values = fetch(served, f"jobs/{fetch(served, 'start', {'text': script, 'parameters': typed})}/inputs")["values"]
+    assert all(each["is_kept"] for each in values)
+    texts = {each["name"]: each["text"] for each in values}
+    assert texts == {"s": "", "o": None, "zero": "-0.0", "big": typed["big"], "gone": None}
+
+
+def test_a_kept_value_must_exist_and_fit_the_edited_script(served):
+    earlier = fetch(served, "start", {"text": "Job:Main(String:n) { }", "parameters": {"n": "12"}})
+    again = {"text": "Job:Main(Int:n = 1) { }", "kept": ["n"]}
+    assert 'the string "12"' in fetch(served, "start", again | {"earlier": earlier})
+    assert "`n` are no longer stored" in fetch(served, "start", again | {"earlier": "0123456789"})
+
+
+def test_the_values_of_an_expired_job_are_reported_as_lost(served):
+    job = fetch(served, "start", {"text": 'Job:Main(String:s = "x") { }', "parameters": {"s": "y"}})
+    fetch(served, f"jobs/{job}/results")
+    stored = served.engine.replicated.replication.stored_jobs
+    wait_for(lambda: served.ask(lambda engine: engine.services.known_jobs.running(job)) is None, "it is released")
+    assert job in asyncio.run_coroutine_threadsafe(stored.expire(time.time() + 2 * DAY_S, ()), served.loop).result(30)
+    assert [
+        (each["name"], each["is_kept"], each["text"]) for each in fetch(served, f"jobs/{job}/inputs")["values"]
+    ] == [("s", False, None)]

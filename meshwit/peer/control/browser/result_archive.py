@@ -13,7 +13,7 @@ import time
 import zipfile
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path, PurePosixPath
-from typing import IO, Final, NamedTuple
+from typing import IO, Final, NamedTuple, TypeAlias
 from urllib.parse import quote
 
 import msgspec
@@ -39,6 +39,8 @@ from meshwit.plugins.blender.frame_files import ARCHIVE, list_bundle
 from meshwit.plugins.blender.frame_paths import FramePaths
 
 CHUNK_BYTES: Final = 1 << 20
+ArchiveMember: TypeAlias = tuple[str, int, IO[bytes]]
+"""A path in an archive, the size, and the open content."""
 
 
 class ArchivedFile(NamedTuple):
@@ -63,12 +65,7 @@ def archive_routes(jobs: JobsApi, access: Access) -> list[BaseRoute]:
             stem, files = await _list_files(jobs, request.path_params["job"])
         except PeerError as error:
             return error_response(409, error.message, error.hint)
-        headers = {
-            "content-disposition": f"attachment; filename*=utf-8''{quote(stem, safe='', errors='replace')}.zip",
-            "cache-control": "no-store",
-            "x-content-type-options": "nosniff",
-        }
-        return StreamingResponse(_stream(jobs, stem, files), headers=headers, media_type=ARCHIVE)
+        return send_archive(stem, _open_results(jobs, stem, files))
 
     archive = DescribedRoute("/v1/jobs/{job}/archive", endpoint, "GET", form=None, action=endpoint, grant=EVERY_LINK)
     archive.content_type = ARCHIVE
@@ -136,23 +133,37 @@ class _PendingBytes(bytearray):
         return data
 
 
-async def _stream(jobs: JobsApi, stem: str, files: Sequence[ArchivedFile]) -> AsyncIterator[bytes]:
+def send_archive(stem: str, members: AsyncIterator[ArchiveMember]) -> Response:
+    """A response that a browser saves as `stem.zip`."""
+    headers = {
+        "content-disposition": f"attachment; filename*=utf-8''{quote(stem, safe='', errors='replace')}.zip",
+        "cache-control": "no-store",
+        "x-content-type-options": "nosniff",
+    }
+    return StreamingResponse(_stream(members), headers=headers, media_type=ARCHIVE)
+
+
+async def _stream(members: AsyncIterator[ArchiveMember]) -> AsyncIterator[bytes]:
     pending, now = _PendingBytes(), time.localtime()[:6]
     with zipfile.ZipFile(pending, "w") as archive:
-        for archived in files:
-            path = await jobs.file(archived.file.hash, archived.file.size)
-            for name, size, source in _open_members(archived, path, stem):
-                parts = (part for part in name.replace("\\", "/").split("/") if part not in ("", ".", ".."))
-                entry = zipfile.ZipInfo("/".join(parts), now)
-                entry.file_size, entry.external_attr = size, 0o644 << 16
-                with source, archive.open(entry, "w") as member:
-                    while chunk := await asyncio.to_thread(source.read, CHUNK_BYTES):
-                        member.write(chunk)
-                        yield pending.take()
+        async for name, size, source in members:
+            parts = (part for part in name.replace("\\", "/").split("/") if part not in ("", ".", ".."))
+            entry = zipfile.ZipInfo("/".join(parts), now)
+            entry.file_size, entry.external_attr = size, 0o644 << 16
+            with source, archive.open(entry, "w") as member:
+                while chunk := await asyncio.to_thread(source.read, CHUNK_BYTES):
+                    member.write(chunk)
+                    yield pending.take()
     yield pending.take()
 
 
-def _open_members(archived: ArchivedFile, path: Path, stem: str) -> Iterator[tuple[str, int, IO[bytes]]]:
+async def _open_results(jobs: JobsApi, stem: str, files: Sequence[ArchivedFile]) -> AsyncIterator[ArchiveMember]:
+    for archived in files:
+        for member in _open_members(archived, await jobs.file(archived.file.hash, archived.file.size), stem):
+            yield member
+
+
+def _open_members(archived: ArchivedFile, path: Path, stem: str) -> Iterator[ArchiveMember]:
     file, name, is_frame = archived
     if not is_frame or file.media_type != ARCHIVE:
         yield _place_frame([""], "", name, stem) if is_frame else name, file.size, path.open("rb")

@@ -93,13 +93,19 @@ class ScheduledJobs:
         options: JobOptions,
         environment: CallerEnvironment | None,
         *,
+        zone: str,
         uses_files: bool,
     ) -> tuple[str, str]:
-        """Schedule a job; return its id, and a message on when and where it can start. Raises PeerError."""
+        """Schedule a job; return its id, and a message on when and where it can start. Raises PeerError.
+
+        Args:
+            zone: see `Submission`.
+        """
         try:
             times = StartTimes(time.time())
             if options.at or options.every:
-                times = parse_start_times(options.at, options.every, await asyncio.to_thread(local_zone), time.time())
+                zone = zone or await asyncio.to_thread(local_zone)
+                times = parse_start_times(options.at, options.every, zone, time.time())
             payload = msgspec.msgpack.encode(_Payload(spec, list(map(bytes, buffers)), list(map(str, roots))))
             blob = await asyncio.to_thread(self._engine.services.blobs.put, payload)
             nonce, terms = secrets.token_hex(8), spec.delivery
@@ -194,6 +200,7 @@ class ScheduledJobs:
                 file=plan.filename,
                 started=plan.ticket.submitted_at,
                 submitter=self._policy.name_of(PeerId(plan.ticket.device)),
+                runs=self.timetable.list_runs(name),
                 **ticket_fields(plan.ticket),
             )
             if self.is_waiting(name):
