@@ -39,7 +39,7 @@ if TYPE_CHECKING:  # every command imports this module, and few need the modules
     from meshwit.outcome import Outcome, TaskFault
     from meshwit.peer.control.job_messages import OpenStream
     from meshwit.peer.control.job_outline import JobOutline
-    from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
+    from meshwit.peer.control.job_views import CheckedScript, EarlierValue, ResultView, TypedJob, TypedScript
     from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 __all__ = [
@@ -185,6 +185,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
         standbys: number of standbys, which can take the job over.
         unchecked: see `job_messages.Submit`, as for `surroundings` and `late_delivery`.
         guest, full_access: see `JobTicket`.
+        zone: the time zone of a start time that names none; empty for that of this device.
     """
 
     text: str
@@ -203,6 +204,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     late_delivery: ScriptDetails | None = None
     guest: str = ""
     full_access: bool = False
+    zone: str = ""
 
 
 class JobRun(Protocol):
@@ -328,6 +330,9 @@ class JobsApi(Protocol):
 
     async def typed(self, asked: TypedJob) -> Submission:
         """Build a submission from user-typed strings. Raises PeerError."""
+
+    async def describe_arguments(self, job: str, script: JobScript) -> list[EarlierValue]:
+        """Describe the parameter values of a job with this script, for running it again. Raises PeerError."""
 
     async def jobs(self, like: str = "") -> list[JobView]:
         """Jobs of the whole mesh, newest first: the unfinished ones and the last that ended.

@@ -36,13 +36,14 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobRun, JobView, OutdatedPeerError, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import JobOutline, outline_of
-from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
+from meshwit.peer.control.job_views import CheckedScript, EarlierValue, ResultView, TypedJob, TypedScript
 from meshwit.peer.control.peer_options import UpOptions
 from meshwit.peer.control.runtime_file import home_folder
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.exec.dedicated.sandbox import Sandbox, find_sandbox
 from meshwit.peer.jobs.available_peers import AvailablePeers
 from meshwit.peer.jobs.dashboard_scripts import check_typed_script, make_submission
+from meshwit.peer.jobs.earlier_arguments import EarlierArguments
 from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
 from meshwit.peer.jobs.remote.local_jobs import OutcomeTooLargeError
@@ -101,6 +102,7 @@ class JobRequests:
         self.await_members: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
         """Waits for the links that a restart has interrupted, since a job fails if no linked peer can run it."""
         self._compiling = 0
+        self._earlier = EarlierArguments(engine)
         self._roster = roster
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
@@ -295,7 +297,13 @@ class JobRequests:
     async def typed(self, asked: TypedJob) -> Submission:
         """Build a submission from user-typed strings."""
         elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
-        return await asyncio.to_thread(make_submission, asked, self.engine.registry.offer, self.engine.blobs, elsewhere)
+        earlier = await self._earlier.read(asked.earlier, asked.guest) if asked.kept else {}
+        offer = self.engine.registry.offer
+        return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere)
+
+    async def describe_arguments(self, job: str, script: JobScript) -> list[EarlierValue]:
+        """See `JobsApi.describe_arguments`."""
+        return await self._earlier.describe(job, script)
 
     async def _compile(self, asked: Submission) -> ir.CompiledScript:
         """Compile and analyse a script on another thread, so that a long one does not hold up this peer."""

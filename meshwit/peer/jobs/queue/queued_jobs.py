@@ -61,6 +61,7 @@ class QueuedJobs(JobRequests):
         self.scheduled = scheduled
         self.deliveries = scheduled.deliveries
         self._protection = JobProtection(engine, self.deliveries)
+        self._earlier.ask_others = self.deliveries.feed.read_specification
         self._bulletin = bulletin
         self._policy = policy
         self._guest_turn = asyncio.Lock()
@@ -147,7 +148,13 @@ class QueuedJobs(JobRequests):
             asked = msgspec.structs.replace(asked, delivery=terms)
         spec, buffers = self._specify(msgspec.structs.replace(asked, queue=options), compiled)
         plan, notice = await self.scheduled.add(
-            spec, buffers, asked.roots, options, asked.surroundings, uses_files=has_files(compiled, asked.job)
+            spec,
+            buffers,
+            asked.roots,
+            options,
+            asked.surroundings,
+            zone=asked.zone,
+            uses_files=has_files(compiled, asked.job),
         )
         return ScheduledRun(self, plan, JobScript(spec.text, spec.filename, spec.name), on_event, "", outline, notice)
 
