@@ -53,5 +53,7 @@ def fetch_written(
     saved = write_files(blobs, out, owner)
     for path, own in saved.moved.items():
         say(f"your own file {path} is {own.name} now")
+    for path, other in saved.diverted.items():
+        say(f"{path} is newer and stays; the job's version is {other.name}")
     say(f"copied {count_text(saved.written, 'file')} that it wrote to {out}")
     return errors + saved.errors

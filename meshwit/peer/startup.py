@@ -27,6 +27,7 @@ from meshwit.model.signed_records import RECORD_BYTES_MAX
 from meshwit.peer.components import PeerComponents
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerApi
+from meshwit.peer.control.browser.upload_copies import UploadCopies
 from meshwit.peer.control.peer_options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.delivery.delivery_service import DeliveryService
@@ -233,6 +234,7 @@ async def running_parts(
         await parts.start(jobs, [*place.contacts, *contacts, *local_peers])
         for work in (monitor.run(), scheduled.run(), jobs.report_waiting(), jobs.report_absent_workers()):
             parts.spawn(work)
+        parts.spawn(UploadCopies(jobs, profile.folder).run())
         parts.spawn(watch_clusters(profile.folder, engine.leader_service))
         parts.start_limits(api.peers)
         exchange = ExchangeService(parts, options, api.peers)

@@ -127,7 +127,7 @@ def list_result_files(out: Path, name: str, job: str) -> Iterator[Path]:
 
 def write_files(named: dict[Path, Blob], out: Path, owner: ResultOwner) -> Written:
     """Write blobs to their own paths below the folder `out`."""
-    return _ResultWriter(owner.open_files(out)).write(None, named)
+    return _ResultWriter(owner.open_files(out), owner.author).write(None, named)
 
 
 def contains_results(folder: Path) -> bool:

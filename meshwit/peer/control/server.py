@@ -28,6 +28,8 @@ from meshwit.peer.control.browser.link_jobs import PLANNING_SCRIPT, STARTING_SCR
 from meshwit.peer.control.browser.link_views import SHOWING_JOBS, SHOWING_MESH, list_hidden_events
 from meshwit.peer.control.browser.result_archive import archive_routes
 from meshwit.peer.control.browser.saved_sessions import RememberedBrowsers
+from meshwit.peer.control.browser.upload_copies import UploadCopies
+from meshwit.peer.control.browser.written_files import written_routes
 from meshwit.peer.control.dashboard_routes import file_route, page_routes
 from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.http_server import ControlLimits as ControlLimits
@@ -39,7 +41,6 @@ from meshwit.peer.control.job_control import (
     pause_job,
     plan_job,
     resume_job,
-    start_job,
 )
 from meshwit.peer.control.job_notifications import JobNotifier
 from meshwit.peer.control.job_outbox import job_events
@@ -294,6 +295,7 @@ class ControlServer:
         jobs = self.jobs
         if jobs is not None:
             ends = self.ends = JobNotifier(jobs, self.folder)
+            copies = UploadCopies(jobs, self.folder)
 
             async def set_environment(job: str, asked: CallerEnvironment) -> None:
                 jobs.set_environment(job, asked)
@@ -335,7 +337,9 @@ class ControlServer:
                 get_route("controllers", list_controllers, lambda: list_controllers(jobs), OBSERVING),
                 post_route("check", TypedScript, check_script, lambda asked: check_script(jobs, asked), EVERY_LINK),
                 post_route("plan", TypedJob, plan_job, lambda asked: plan_job(jobs, asked), PLANNING_SCRIPT),
-                post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked), STARTING_SCRIPT),
+                post_route("start", TypedJob, UploadCopies.start_job, copies.start_job, STARTING_SCRIPT),
+                job_get_route("inputs", UploadCopies.describe_inputs, copies.describe_inputs, SUBMITTING),
+                *written_routes(copies, access),
                 file_route(jobs),
                 *archive_routes(jobs, access),
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job), SUBMITTING),

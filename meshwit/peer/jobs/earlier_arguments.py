@@ -21,6 +21,7 @@ from meshwit.lang.types import ScriptType
 from meshwit.lang.value_files import find_blobs
 from meshwit.lang.value_text import short_text
 from meshwit.model.display_text import count_text
+from meshwit.model.job_options import limited_guest
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_views import EarlierValue
 from meshwit.peer.engine import JobEngine
@@ -53,7 +54,7 @@ class EarlierArguments:
         if (found := await self._find(job)) is None:
             return {}
         spec, buffers = found
-        if guest and (spec.guest, spec.submitter) != (guest, engine.me):
+        if guest and (limited_guest(spec), spec.submitter) != (guest, engine.me):
             return {}
         try:
             parameters = await asyncio.to_thread(self._list_parameters, spec.text, spec.filename, spec.name)

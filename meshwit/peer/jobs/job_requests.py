@@ -297,7 +297,7 @@ class JobRequests:
     async def typed(self, asked: TypedJob) -> Submission:
         """Build a submission from user-typed strings."""
         elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
-        earlier = await self._earlier.read(asked.earlier, asked.guest) if asked.kept else {}
+        earlier = await self._earlier.read(asked.earlier, limited_guest(asked)) if asked.kept else {}
         offer = self.engine.registry.offer
         return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere)
 

@@ -38,11 +38,12 @@ class CopyRecord(msgspec.Struct, frozen=True):
     """What a job's working folder held at the start.
 
     Attributes:
-        upload: the name of the upload.
+        upload: the name of the upload, and `link` that of the shared link that sent it, if any.
         inputs: the size and the modification time in nanoseconds of each file, by its path.
     """
 
     upload: str
+    link: str
     inputs: dict[str, tuple[int, int]]
 
 
@@ -74,13 +75,13 @@ class UploadCopies:
         if (found := await asyncio.to_thread(self.find, job)) is None:
             is_copy = is_upload_copy(script.folder)
             return EarlierInputs(values, "" if is_copy else script.folder, is_upload_lost=is_copy)
-        is_stored = upload_folder(found[1].upload, "").is_dir()
+        is_stored = upload_folder(found[1].upload, found[1].link).is_dir()
         return EarlierInputs(values, upload=found[1].upload if is_stored else "", is_upload_lost=not is_stored)
 
     async def _start_in_copy(self, asked: Submission, upload: Path) -> str:
         folder = locate_copies() / secrets.token_hex(16)
         try:
-            record = await asyncio.to_thread(_copy, upload, folder)
+            record = await asyncio.to_thread(_copy, upload, asked.guest, folder)
             run = await self._jobs.submit(msgspec.structs.replace(asked, roots=(folder,)), ignore_event)
         except PeerError:
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
@@ -133,7 +134,7 @@ class UploadCopies:
         folder, record = found
         for path, _ in _list_versions(folder).items() & record.inputs.items():
             (folder / path).unlink()
-        write_private(file, msgspec.msgpack.encode(CopyRecord(record.upload, {})))
+        write_private(file, msgspec.msgpack.encode(msgspec.structs.replace(record, inputs={})))
 
 
 def list_written(folder: Path, record: CopyRecord) -> dict[str, int]:
@@ -141,14 +142,14 @@ def list_written(folder: Path, record: CopyRecord) -> dict[str, int]:
     return {path: size for path, (size, _) in sorted(_list_versions(folder).items() - record.inputs.items())}
 
 
-def _copy(upload: Path, folder: Path) -> CopyRecord:
+def _copy(upload: Path, link: str, folder: Path) -> CopyRecord:
     try:
         folder.parent.mkdir(0o700, exist_ok=True)
         os.utime(upload)  # cache cleaning counts from the last use, and the copy inherits the time
         shutil.copytree(upload, folder)
     except OSError as reason:
         raise PeerError(f"the upload cannot be copied for the job: {reason}") from None
-    return CopyRecord(upload.name, _list_versions(folder))
+    return CopyRecord(upload.name, link, _list_versions(folder))
 
 
 def _list_versions(folder: Path) -> dict[str, tuple[int, int]]:

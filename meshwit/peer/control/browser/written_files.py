@@ -14,6 +14,7 @@ from starlette.responses import FileResponse, Response
 from starlette.routing import BaseRoute
 
 from meshwit.peer.control.access import Access
+from meshwit.peer.control.browser.grants import MANAGING
 from meshwit.peer.control.browser.result_archive import ArchiveMember, send_archive
 from meshwit.peer.control.browser.upload_copies import UploadCopies, list_written
 from meshwit.peer.control.job_views import WrittenFile, WrittenFiles
@@ -56,9 +57,9 @@ def written_routes(copies: UploadCopies, access: Access) -> list[BaseRoute]:
             return error_response(409, "the job has not written that file, or it was deleted")
         return FileResponse(folder / path, headers=_HEADERS, media_type=_BYTES, filename=PurePosixPath(name).name)
 
-    download = DescribedRoute("/v1/jobs/{job}/written-file", endpoint, "GET", None, endpoint, {"path": "string"})
+    download = DescribedRoute("/v1/jobs/{job}/written-file", endpoint, "GET", None, endpoint, {"path": "string"}, grant=MANAGING)
     download.content_type = _BYTES
-    return [job_get_route("written", written, written), download]
+    return [job_get_route("written", written, written, MANAGING), download]
 
 
 async def _open_all(folder: Path, sizes: dict[str, int]) -> AsyncIterator[ArchiveMember]:
