@@ -7,6 +7,8 @@ const TOKEN = 'token';
 const BEAT_S = 2;
 const SILENT_MS = 4500;
 const RETRY_MS = 700;
+/** A restarted peer cannot fetch files from the others until it has linked to them again. */
+const RELINK_MS = 10000;
 const TURN_MS = 10;
 const END = '\n\n';
 const DATA = /^data: (.*)/m;
@@ -202,12 +204,19 @@ export function poll(ms, action) {
 
 // --- files ------------------------------------------------------------------------------------------------------
 
+/** Hashes of images that the browser cannot display, or could not load while the peer was away. */
+export const unreadable = new Set();
+
 const ticketUrls = new Map();
 let wanted = new Set();
 let waiting = new Set();
 
 /** Call this if the peer may have restarted, since it then has another key for tickets. */
-export const forgetTickets = () => ticketUrls.clear();
+export function forgetTickets() {
+  ticketUrls.clear();
+  unreadable.clear();
+  setTimeout(() => unreadable.clear(), RELINK_MS);
+}
 
 /**
  * Returns the URL of a result file, or '' until the peer has issued a ticket for it, at which point `redraw` is called.

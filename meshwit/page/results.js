@@ -4,7 +4,7 @@ import { draw, h } from './elements.js';
 import { frameTable } from './frames.js';
 import { findAnomaly, recordThumbnail } from './oddities.js';
 import { button } from './parts.js';
-import { callApi, fileAddress } from './peer.js';
+import { callApi, fileAddress, unreadable } from './peer.js';
 import { formatBytes, formatCount, formatDuration, formatNumber } from './texts.js';
 
 const CELLS_MAX = 240;
@@ -12,8 +12,6 @@ const ROOMY_CELLS_MAX = 48;
 const IMAGE_TYPES = /^image\/(png|jpeg|gif|webp|avif|bmp)$/;
 const VIDEO_TYPES = /^video\/(mp4|webm)$/;
 
-/** Hashes of images that the browser cannot display. */
-const unreadable = new Set();
 /** The current page of each grid, by key. */
 const pages = new Map();
 

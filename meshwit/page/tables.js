@@ -51,8 +51,10 @@ function savingProperties(current, save, redraw) {
     if (!field.isEdited) return;
     field.isEdited = false;
     try {
-      if (field.validity.valid) await save(field.value);
-      else {
+      if (field.validity.valid) {
+        const message = await save(field.value);
+        if (typeof message === 'string' && message) showNotification(message);
+      } else {
         showNotification(`${field.ariaLabel} must be a ${field.step === 'any' ? '' : 'whole '}number.`);
         restore(field);
       }

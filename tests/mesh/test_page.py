@@ -355,7 +355,7 @@ def test_lost_connection_is_shown_and_recovers(sites, browser):
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 def test_many_devices_become_searchable_table(sites, browser):
     other = sites[1].peers()["d0"]
-    many = [other | {"id": str(number), "name": f"node{number}"} for number in range(300)]
+    many = [other | {"id": str(number), "name": f"node{number}", "state": "alive"} for number in range(300)]
     many[7]["state"], many[200]["state"] = "dead", "suspect"
     page = open_page(browser, sites[1])
     page.route("**/v1/peers", lambda route: route.fulfill(json=many))

@@ -383,29 +383,32 @@ def test_a_run_of_a_repeating_job_is_reported(sites, tmp_path):
 
 
 @pytest.mark.parametrize("leader", [0, 1])
-def test_open_views_catch_up_after_a_restart(sites, browser, tmp_path, leader):
+def test_open_views_catch_up_after_a_restart(sites, browser, tmp_path, request, leader):
     site, count = sites[0], 6
     painting = ImageJob(sites[leader], tmp_path / "job", count)
+    request.addfinalizer(lambda: painting.allow(count))
     job, jobs, devices = (
         open_page(browser, site, f"#/{place}") for place in (f"jobs/{painting.id}", "jobs", "devices")
     )
+    job.route("**/v1/files/**", lambda route: route.abort())  # as if the peer stopped while they load
     painting.allow(2)
-    expect(job.locator(".sheet img")).to_have_count(2, **PATIENCE)
+    expect(job.locator(".sheet .type")).to_have_count(2, **PATIENCE)
     job.get_by_label("Search the output").fill("painting")
     site.stop()
     expect(job.locator(".connection")).to_contain_text("No answer", **PATIENCE)
+    job.unroute("**/v1/files/**")
     site.up()
     site.wait_until_up()
     painting.allow(count - 1)
     expect(job.locator(".step .numbers")).to_contain_text(f"{count - 1} of {count}", timeout=180_000)
     expect(job.locator(".sheet img")).to_have_count(count - 1, **PATIENCE)
-    expect(job.locator("pre.output")).to_contain_text(f"</script> {count - 1}", **PATIENCE)
     expect(jobs.locator(".numbers").first).to_contain_text(f"{count - 1} of {count}", **PATIENCE)
     site.run_ok("rest", "1h")
     expect(devices.get_by_role("button", name="Resume work")).to_be_visible(**PATIENCE)
     devices.get_by_role("button", name="Resume work").click()
     painting.allow(count)
     expect(job.locator("h1 .state")).to_have_text("completed", **PATIENCE)
+    expect(job.locator("pre.output")).to_contain_text(f"</script> {count - 1}", **PATIENCE)
     job.wait_for_function("() => [...document.querySelectorAll('.sheet img')].every((image) => image.naturalWidth)")
     for page in (job, jobs, devices):
         expect(page.locator(".connection")).to_have_text("live", **PATIENCE)
