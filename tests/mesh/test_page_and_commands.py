@@ -281,6 +281,22 @@ def test_written_files_can_be_saved_and_outlive_cache_cleaning(sites, page, tmp_
     expect(page.get_by_role("alert")).to_contain_text("uploaded files are not stored", **PATIENCE)
 
 
+def test_a_link_with_full_access_gets_the_files_of_its_upload(sites, browser, tmp_path):
+    script = 'Job:Main(String:word) { Files.WriteText("film.txt", Files.ReadText("film.mp4") + word); }'
+    link = browser.new_context(ignore_https_errors=True).new_page()
+    link.goto(json.loads(sites[0].run_ok("dashboard", "--share", "phone", "--may", "all", "--json"))["address"])
+    link.get_by_role("link", name="Start").click()
+    link.get_by_label("Open a folder").set_input_files(make_project(tmp_path / "project", script))
+    field(link, "word").fill("!")
+    open_again(link, start(link))
+    start(link)
+    with link.expect_download() as download:
+        link.get_by_role("button", name="Save film.txt").click()
+    assert Path(download.value.path()).read_text() == "film.mp4!"
+    link.context.close()
+    sites[0].run_ok("dashboard", "--unshare", "phone")
+
+
 def test_attack_links_get_no_parameters_or_files_of_others(sites, browser, page, tmp_path):
     site, script = sites[0], 'Job:Main(String:word, BlobCollection:files = []) { Return(word + "!", files.Count); }'
     project = make_project(tmp_path / "project", script)

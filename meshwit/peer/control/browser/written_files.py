@@ -57,7 +57,9 @@ def written_routes(copies: UploadCopies, access: Access) -> list[BaseRoute]:
             return error_response(409, "the job has not written that file, or it was deleted")
         return FileResponse(folder / path, headers=_HEADERS, media_type=_BYTES, filename=PurePosixPath(name).name)
 
-    download = DescribedRoute("/v1/jobs/{job}/written-file", endpoint, "GET", None, endpoint, {"path": "string"}, grant=MANAGING)
+    download = DescribedRoute(
+        "/v1/jobs/{job}/written-file", endpoint, "GET", None, endpoint, {"path": "string"}, grant=MANAGING
+    )
     download.content_type = _BYTES
     return [job_get_route("written", written, written, MANAGING), download]
 
