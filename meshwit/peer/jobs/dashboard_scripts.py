@@ -18,6 +18,7 @@ from meshwit.lang.parameter_parsing import FileFinder, parse_named, usage_text
 from meshwit.lang.runtime.missing_modules import find_missing_modules, require_modules
 from meshwit.model.job_options import limited_guest
 from meshwit.peer.control.api import PeerError, Submission
+from meshwit.peer.control.browser.link_files import ProtectedPaths, UnprotectedFiles
 from meshwit.peer.control.browser.uploads import upload_folder, uploaded_files
 from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
 from meshwit.plugins.file_access.parameter_files import LocalFiles, UploadedFiles
@@ -52,9 +53,17 @@ def _jobs(script: CompiledScript, offer: Offer) -> list[TypedJobView]:
 
 
 def make_submission(
-    asked: TypedJob, earlier: Mapping[str, Any], offer: Offer, blobs: BlobStore, elsewhere: Container[str] = ()
+    asked: TypedJob,
+    earlier: Mapping[str, Any],
+    offer: Offer,
+    blobs: BlobStore,
+    elsewhere: Container[str] = (),
+    home: Path | None = None,
 ) -> Submission:
-    """Build a submission from the typed values and those of `asked.earlier`, reading any files. Raises PeerError."""
+    """Build a submission from the typed values and those of `asked.earlier`, reading any files. Raises PeerError.
+
+    `home` is that of the peer.
+    """
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
         raise PeerError(f"there is no folder {asked.folder}", "use an absolute path, or leave it empty")
@@ -63,9 +72,8 @@ def make_submission(
     upload = upload_folder(asked.upload, asked.guest) if asked.upload else None
     if upload is not None:
         uploaded_files(upload)
-    is_local = asked.files and upload is None
-    files = LocalFiles(folder if asked.folder else None) if is_local else UploadedFiles(upload)
     try:
+        files = _choose_files(asked, upload, ProtectedPaths(home) if asked.guest else None)
         queue = asked.typed.apply_to(asked.queue)
         script = compile_script(asked.text, offer, asked.filename)
         job = named_job(script, asked.job or None)
@@ -88,6 +96,16 @@ def make_submission(
         full_access=asked.full_access,
         roots=(folder,) if asked.folder else (upload,) if upload and not limited_guest(asked) else (),
     )
+
+
+def _choose_files(asked: TypedJob, upload: Path | None, protected: ProtectedPaths | None) -> FileFinder:
+    """The files that parameters may name. Raises ValueError if the working folder is protected."""
+    folder = Path(asked.folder) if asked.folder else None
+    if protected is not None and folder is not None:
+        protected.check(folder)
+    if upload is not None or not asked.files:
+        return UploadedFiles(upload)
+    return LocalFiles(folder) if protected is None else UnprotectedFiles(LocalFiles(folder), protected)
 
 
 def _parse(texts: Mapping[str, str], job: CheckedJob, offer: Offer, files: FileFinder) -> dict[str, object]:

@@ -89,12 +89,14 @@ class JobRequests:
 
     Attributes:
         known_jobs: the jobs known locally.
+        home: the peer's, which the jobs of shared links must not reach.
         refuses: the peer is about to restart, so it starts nothing that would be interrupted.
     """
 
     def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
         self.engine = engine
         self.refuses = False
+        self.home: Path | None = None
         self.check_borrowing: Callable[[str], None] = lambda _guest: None
         """Raises PeerError if a job cannot borrow."""
         self.on_outdated: Callable[[str], object] = lambda _change: None
@@ -299,7 +301,7 @@ class JobRequests:
         elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
         earlier = await self._earlier.read(asked.earlier, limited_guest(asked)) if asked.kept else {}
         offer = self.engine.registry.offer
-        return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere)
+        return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere, self.home)
 
     async def describe_arguments(self, job: str, script: JobScript) -> list[EarlierValue]:
         """See `JobsApi.describe_arguments`."""

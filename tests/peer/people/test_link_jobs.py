@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import os
 import pickle
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -113,6 +116,33 @@ def test_a_full_link_uses_the_files_and_share_of_the_owner(in_lab, tmp_path):
         await share(den, "phone", "look")
         for job in jobs:
             await view_when(den, job, lambda view: view.state == "cancelled")
+
+    in_lab(test)
+
+
+def test_attack_a_full_link_reaches_keys_or_startup_files(in_lab, tmp_path, monkeypatch):
+    monkeypatch.setenv("USERPROFILE", os.environ["HOME"])
+    user = Path.home()
+    for name in (".ssh", ".config/autostart", "photos/.thumbnails"):
+        (user / name).mkdir(parents=True)
+        (user / name / "a.txt").write_text(name)
+    takes_files = "Job:Main(BlobCollection:files) { }"
+
+    async def test(lab):
+        den = await founded(lab, "den", person="DEN", **OPTIONS)
+        phone = await share(den, "phone", "all")
+        hidden = user / ".ssh", user / ".config/autostart", user / "photos/../.ssh"
+        for folder in (den.home / "peers/1", den.home.parent, user, *hidden, Path(user.anchor), Path(sys.prefix)):
+            for route in ("plan", "start"):
+                status, answer = await post(phone, route, text="Job:Main() { }", folder=str(folder))
+                assert status == 409 and "a shared link cannot use" in answer["error"]["message"], folder
+        key = den.home / "peers/1/key.pem"
+        for files in (key, key.with_name("*.pem"), os.path.relpath(key, user / "photos"), user / ".ssh/a.txt"):
+            request = {"text": takes_files, "folder": str(user / "photos"), "parameters": {"files": str(files)}}
+            status, answer = await post(phone, "start", **request)
+            assert status == 409 and "a shared link cannot use" in answer["error"]["message"], files
+        assert (await post(phone, "start", **request | {"parameters": {"files": ".thumbnails/a.txt"}}))[0] == 200
+        assert await asyncio.to_thread((await client_of(den)).call, "start", str, request), "the owner may"
 
     in_lab(test)
 
