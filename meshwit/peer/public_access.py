@@ -24,7 +24,7 @@ CHECK_EVERY_S: Final = 600.0
 MEET_WITHIN_S: Final = 8.0
 """How long `approve` waits for the device of a reply code."""
 _INTERFACE_ADDRESSES: Final = 3
-"""Places in a token that stay free for the issuer's own interfaces."""
+"""Places among a token's first addresses that stay free for the issuer's own interfaces."""
 
 
 class PublicAccess:
@@ -68,7 +68,7 @@ class PublicAccess:
         ranked = sorted((rank, each) for public in others for rank, each in enumerate(public))
         public = [*self._reachability.public, *(each for _, each in ranked)]
         room = ADDRESSES_MAX - min(len(own), _INTERFACE_ADDRESSES)
-        return list(dict.fromkeys([*public[:room], *self._interfaces()]))[:ADDRESSES_MAX]
+        return list(dict.fromkeys([*public[:room], *self._interfaces()]))
 
     def own_addresses(self) -> tuple[Address, ...]:
         """Where others may find this device, the public addresses first."""

@@ -37,6 +37,9 @@ from meshwit.peer.trust.membership import Membership
 PREFIX: Final = "meshwit1"
 TOKEN_LENGTH_MAX: Final = 16 * 1024
 ADDRESSES_MAX: Final = 8
+"""Addresses that every release reads; earlier ones reject a longer list."""
+MORE_ADDRESSES_MAX: Final = 32
+"""Further addresses, so that an issuer with many interfaces can be reached on each."""
 HOURS_MAX: Final = 24 * 366
 _CHECK_BYTES: Final = 4
 _NAME: Final = "invite"
@@ -86,6 +89,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     seed: bytes
     chain: bytes
     outside: tuple[str, ...] = ()
+    more_addresses: tuple[Address, ...] = ()
 
 
 _decoder: Final = msgspec.msgpack.Decoder(_Content)
@@ -122,9 +126,8 @@ def make_token(
         CertificateKind.INVITE,
     )
     chain = encode_chain((*membership.chain, certificate))
-    return PREFIX + encode_letters(
-        _Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain, outside)
-    )
+    first, more = tuple(addresses[:ADDRESSES_MAX]), tuple(addresses[ADDRESSES_MAX:][:MORE_ADDRESSES_MAX])
+    return PREFIX + encode_letters(_Content(membership.mesh_name, first, seed, chain, outside, more))
 
 
 def same_owner_issuer(chain: Chain) -> PeerId | None:
@@ -154,7 +157,8 @@ def read_token(text: str, now: float) -> Token:
         raise ValueError("the invite is damaged: ask for another one") from None
     if not chain or name_error(content.mesh_name) or len(content.addresses) > ADDRESSES_MAX:
         raise ValueError("the invite is damaged: ask for another one")
-    addresses = tuple((host, port) for host, port in content.addresses if host.isprintable() and 0 <= port < 65_536)
+    listed = (*content.addresses, *content.more_addresses[:MORE_ADDRESSES_MAX])
+    addresses = tuple((host, port) for host, port in listed if host.isprintable() and 0 <= port < 65_536)
     outside = tuple(host for host in content.outside[:ADDRESSES_MAX] if host and host.isprintable())
     token = Token(content.mesh_name, addresses, content.seed, chain, outside)
     expires = token.expires_at

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from small_mesh import NOW, device, founded, seeded_entropy
 
 from meshwit.peer.trust.certificates import CertificateKind, chain_error
-from meshwit.peer.trust.join_tokens import ADDRESSES_MAX, PREFIX, make_token, read_token
+from meshwit.peer.trust.join_tokens import ADDRESSES_MAX, MORE_ADDRESSES_MAX, PREFIX, make_token, read_token
 
 HOME = founded()
 PLACES = [("192.168.1.2", 4100), ("fe80::1%eth0", 4100)]
@@ -44,8 +44,8 @@ def test_a_token_is_one_word_for_a_shell():
 
 
 def test_addresses_are_bounded():
-    many = make_token(HOME, device("ada"), NOW, 1, PLACES * 20, seeded_entropy(1))
-    assert len(read_token(many, NOW).addresses) == ADDRESSES_MAX
+    many = make_token(HOME, device("ada"), NOW, 1, PLACES * 50, seeded_entropy(1))
+    assert len(read_token(many, NOW).addresses) == ADDRESSES_MAX + MORE_ADDRESSES_MAX
 
 
 def test_attack_an_expired_token():
