@@ -46,7 +46,7 @@ from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
 from meshwit.peer.mesh.job_announcements import JobNews
 from meshwit.peer.mesh.lan.discovery import Discovery
-from meshwit.peer.mesh.lan.interfaces import current_interfaces, networks
+from meshwit.peer.mesh.lan.interfaces import current_interfaces
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.local_record import OwnMember
 from meshwit.peer.mesh.member_contact import MemberContact
@@ -160,7 +160,6 @@ class PeerComponents:
             spawn=self.spawn,
             notify=self._on_contact_event,
             is_expelled=keeper.is_expelled,
-            networks=lambda: networks(self.discovery.interfaces),
             wall=time.time,
         )
         self.gossip_service = self.contact.gossip_service

@@ -49,6 +49,7 @@ from meshwit.peer.mesh.lan.interfaces import local_networks
 from meshwit.peer.mesh.local_record import OwnMember
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
+from meshwit.peer.mesh.membership.named_hosts import find_other_mesh
 from meshwit.peer.mesh.membership.reply_exchange import plan_exchange
 from meshwit.peer.mesh.peer_records import ENDS_AT, MemberProfile, encode, sanitize
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
@@ -168,9 +169,15 @@ async def running_parts(
             if not api.starts_again:
                 runtime_file.remove(profile.folder, runtime_file.starting_record())
 
+        book_file = AddressBookFile(profile.address_book_file)
         if membership is not None:
             place = _known_place(membership, options, prompt)
             runtime_file.write(profile.folder, runtime_file.starting_record())
+            if error := await find_other_mesh(links, keeper, options.peers):
+                # An outdated host must not keep a member from the others, and an open mesh may still merge.
+                if not (book_file.book.peers or options.open):
+                    raise error
+                prompt.say(f"warning: {error.message}; {error.hint}")
         else:
             _check_port(options.port)  # before a mesh is founded or joined in vain
             search = MeshSearch(home, profile, options, prompt, links, name or host_name())
@@ -185,7 +192,6 @@ async def running_parts(
             own.profile = await asyncio.to_thread(member_profile, options, called, device_id(home.folder), keeper.chain)
         except (ValueError, BrokenController, ControllerClash) as error:
             raise UpError(str(error)) from error
-        book_file = AddressBookFile(profile.address_book_file)
         if place.exchange is not None:
             book_file.book.add_meeting(place.exchange.issuer, place.exchange.meeting)
         parts = PeerComponents(

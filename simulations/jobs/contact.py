@@ -106,7 +106,6 @@ class SimulatedContact:
             spawn=self.spawn,
             notify=lambda _kind, _text: None,
             is_expelled=lambda _peer: False,
-            networks=lambda: (),
             wall=lambda: wall_ms(clock) / 1000,
         )
 

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.cli.hosting.up_join import LineReader, PlainPrompt, TerminalPrompt, approval_lines
+from meshwit.cli.hosting.up_join import LineReader, PlainPrompt, TerminalPrompt
 from meshwit.cli.hosting.up_screens import PlainScreen
 from meshwit.client.connection import waiting_peers
 from meshwit.client.device.background_peer import ChildMessage
@@ -26,6 +26,8 @@ from meshwit.system.standard_streams import take_stdin
 
 LOG_NAME: Final = "peer.log"
 """File name of the log: in the profile folder, or in the home folder until the profile is known."""
+OTHER_MESHES_S: Final = 1.5
+"""Time for further meshes to take the request after the first, while the person can still see their words."""
 
 
 class Child:
@@ -39,6 +41,7 @@ class Child:
     def __init__(self, home: Path, *, started_by_command: bool) -> None:
         self.home = home
         self.log = LogFile(home / LOG_NAME)
+        self.is_ready = False
         self._reports = started_by_command
         if not started_by_command:
             self._detach_streams()
@@ -59,6 +62,7 @@ class Child:
 
     def ready(self) -> None:
         """Report that the peer answers."""
+        self.is_ready = True
         waiting_peers.forget(self.home)
         folder = own_folder(self.home)
         if folder is not None:
@@ -97,8 +101,12 @@ class ChildPrompt(PlainPrompt):
 
     def words(self, words: str, name: str) -> None:
         """Report the words, and that a member has to approve; this may take long."""
-        lines = approval_lines(words, name)
-        self._child.waits("\n".join([*lines, "or run `meshwit up` without --background, to type a code instead"]))
+        super().words(words, name)
+        asyncio.get_running_loop().call_later(OTHER_MESHES_S, self._wait_in_background)
+
+    def _wait_in_background(self) -> None:
+        if not self._child.is_ready:
+            self._child.waits("or run `meshwit up` without --background, to type a code instead")
 
     def waiting(self, text: str) -> None:
         """Show the text, and continue in the background."""

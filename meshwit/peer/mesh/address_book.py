@@ -1,6 +1,6 @@
 """Addresses at which peers were reached, so that they are found again without mDNS and after a move.
 
-For each peer the book holds its name and up to eight addresses, each with the time of the last success. It also holds
+For each peer the book holds its name and its addresses, each with the time of the last success. It also holds
 the hosts named with `--peer`, which may be host names whose addresses change. Times are seconds since 1970, since they
 are stored. `AddressBook` decides; `AddressBookFile` stores it in a file, written whole at most every few seconds.
 """
@@ -17,8 +17,8 @@ from typing import Annotated, Final
 import msgspec
 
 from meshwit.model.ids import PeerId, is_id
-from meshwit.peer.mesh.lan.interfaces import IpNetwork, ip_address
-from meshwit.peer.transport.addresses import Address, from_socket, is_inside, normalize_address, parse_address
+from meshwit.peer.mesh.lan.interfaces import ip_address
+from meshwit.peer.transport.addresses import ADDRESSES_MAX, Address, from_socket, normalize_address, parse_address
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import save_private
 
@@ -26,7 +26,6 @@ DEFAULT_PORT: Final = 7723
 PORTS_TRIED: Final = 17
 """The default port and the next 16; after them any free port."""
 PEERS_MAX: Final = 4096
-ADDRESSES_MAX: Final = 8
 HOSTS_MAX: Final = 32
 NAME_LENGTH_MAX: Final = 64
 FILE_BYTES_MAX: Final = 8 << 20
@@ -165,17 +164,14 @@ class AddressBook:
         if self._peers.pop(peer, None) is not None:
             self.version += 1
 
-    def candidates(self, peer: PeerId, now: float, networks: Sequence[IpNetwork] = ()) -> list[Address]:
-        """Addresses at which to dial a peer: first those in this device's networks, then the latest reached.
+    def candidates(self, peer: PeerId, now: float) -> list[Address]:
+        """Addresses at which to dial a peer, the latest reached first.
 
         Times after `now` come from a clock that was wrong, and count as never.
         """
         entry = self._peers.get(peer, PeerAddresses())
-
-        def rank(each: KnownAddress) -> tuple[bool, float]:
-            return not is_inside(each.host, networks), -each.at if each.at <= now else 0.0
-
-        return list(dict.fromkeys([*(each.address for each in sorted(entry.addresses, key=rank)), *entry.public]))
+        ranked = sorted(entry.addresses, key=lambda each: -each.at if each.at <= now else 0.0)
+        return list(dict.fromkeys([*(each.address for each in ranked), *entry.public]))
 
     def book(self, *, with_chains: bool = True) -> Book:
         """The content of the file."""

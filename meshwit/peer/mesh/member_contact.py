@@ -30,8 +30,8 @@ from meshwit.model.signed_records import Record
 from meshwit.peer.mesh import peer_records
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
-from meshwit.peer.mesh.lan.interfaces import IpNetwork
 from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.lan_links import LanLinks
 from meshwit.peer.mesh.load_reports import AnnouncedLoad
 from meshwit.peer.mesh.member_finder import MemberFinder, Nearby
 from meshwit.peer.mesh.neighbour_selection import LINKS_MAX, wanted_links
@@ -111,7 +111,6 @@ class MemberContact:
         spawn: runs a coroutine while the peer lives.
         notify: reports an event to people: kind and text.
         is_expelled: True for a peer that must not be dialled.
-        networks: of this device: addresses inside them are tried first.
         wall: seconds since 1970.
 
     Attributes:
@@ -133,7 +132,6 @@ class MemberContact:
         spawn: Callable[[Coroutine[Any, Any, object]], None],
         notify: Callable[[str, str], None],
         is_expelled: Callable[[PeerId], bool],
-        networks: Callable[[], Sequence[IpNetwork]],
         wall: Callable[[], float],
     ) -> None:
         self.me = me
@@ -143,7 +141,6 @@ class MemberContact:
         self._book_file = book_file
         self._sealer = sealer
         self._is_expelled = is_expelled
-        self._networks = networks
         self._wall = wall
         self.gossip_service = make_gossip(self.addresses_of, self._member_event)
         self.finder = MemberFinder(
@@ -164,6 +161,7 @@ class MemberContact:
             me, links, self.book, spawn=spawn, alive=self.linkable, is_expelled=is_expelled, wall=wall
         )
         self._remote_links = RemoteLinks(self._path_measured)
+        self._lan_links = LanLinks(me, links, self.addresses_of, spawn)
         self._spawn = spawn
         self._announced_load = AnnouncedLoad()
         self._loop = asyncio.get_running_loop()
@@ -192,7 +190,7 @@ class MemberContact:
 
     def addresses_of(self, peer: PeerId) -> list[Address]:
         """Returns where a peer may listen, the best address first."""
-        return self.book.candidates(peer, self._wall(), self._networks())
+        return self.links.in_order(self.book.candidates(peer, self._wall()))
 
     def reachable(self, peer: PeerId) -> list[Address]:
         """Returns the same for a peer that may be dialled; nothing for an expelled one."""
@@ -222,6 +220,7 @@ class MemberContact:
     def moved(self, hosts: Collection[str]) -> None:
         """Handle a change of this device's addresses; `hosts` are all that it has now."""
         self.links.own_addresses_changed(hosts)
+        self._lan_links.reconsider()
         self.remote_members.moved()
         self.traversal.reachability.forget_observations()
         self.traversal.check_addresses()
@@ -339,6 +338,7 @@ class MemberContact:
         if link.info.addresses and link.relay is None:
             self.book.add_reached(link.peer, link.address, self._wall(), link.info.name)
             self._book_file.changed()
+        self._lan_links.watch(link)
         self._remote_links.watch(link)
         self._store_path(link, self._remote_links.monitors.get(link.peer))
 
@@ -357,6 +357,7 @@ class MemberContact:
     def link_down(self, peer: PeerId, end: LinkEnd) -> None:
         """Handles the end of a link."""
         self._unlinked_at[peer] = self._loop.time()
+        self._lan_links.reconsider(peer)
         self._remote_links.unwatch(peer)
         self.roster.paths.pop(peer, None)
         self.traversal.link_down(peer)
@@ -424,6 +425,7 @@ class MemberContact:
         if topic in (peer_records.MEMBER, PUBLIC_TOPIC):
             self._book_file.changed()
             self._neighbour_links.addresses_changed(owner)
+            self._lan_links.reconsider(owner)
             self.traversal.retry_upgrade(owner)
         self._listener.record_changed(owner, topic, payload)
 

@@ -82,6 +82,8 @@ class MemberFinder:
         self._reported: dict[Address, str] = {}
         """Why each user-specified address did not respond."""
         self._trying = 0
+        self._dialled = 0
+        """Dials of earlier rounds."""
 
     async def start(self, port: int, hosts: Sequence[Address]) -> None:
         """Starts. `hosts` were named by the owner, by an invite, or by the member that admitted this peer."""
@@ -104,8 +106,8 @@ class MemberFinder:
         if sighting.mesh_hash != self._mesh:
             self._other_mesh_seen(sighting)
             return
-        linked = {link.address[0] for link in self._links.links.values()}
-        if not any(host in linked for host, _ in sighting.addresses) or len(self._links.links) < 2:
+        linked = {link.address for link in self._links.links.values() if link.route == "local"}
+        if linked.isdisjoint(sighting.addresses) or len(self._links.links) < 2:
             self._start_dial(partial(self._try, None, sighting.addresses))
 
     async def _seek_for_ever(self) -> None:
@@ -121,16 +123,17 @@ class MemberFinder:
             await (next_tick(LOOK_EVERY_S) if self._links.links else asyncio.sleep(min(pause_s, LOOK_EVERY_S)))
 
     def _dial_known(self) -> None:
-        """Dials all known addresses."""
-        for address in dict.fromkeys((*self._hosts, *self._book.hosts)):
-            self._start_dial(partial(self._try_host, address))
+        """Dials the members that are seen, then all known addresses. If those are too many, they take turns."""
         for sighting in self._nearby.sightings:
             if sighting.mesh_hash == self._mesh:
                 self._start_dial(partial(self._try, None, sighting.addresses))
         heard_last = sorted(self._book.peers, key=lambda peer: -self._book.peers[peer].heard_at)
-        for peer in heard_last:
-            if addresses := self._addresses_of(peer):
-                self._start_dial(partial(self._try, peer, addresses))
+        dials = [partial(self._try_host, address) for address in dict.fromkeys((*self._hosts, *self._book.hosts))]
+        dials += [partial(self._try, peer, addresses) for peer in heard_last if (addresses := self._addresses_of(peer))]
+        first = self._dialled % len(dials) if len(dials) > TRIES_MAX else 0
+        for dial in (*dials[first:], *dials[:first]):
+            self._start_dial(dial)
+        self._dialled += TRIES_MAX // 2
 
     def _start_dial(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Starts a dial unless too many are in progress."""

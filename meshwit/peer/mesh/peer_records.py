@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from meshwit.peer.transport.addresses import ADDRESSES_MAX
 from meshwit.peer.trust.certificates import clean_name
 from meshwit.requirements.expressions import is_name
 
@@ -27,7 +28,6 @@ FORGOTTEN: Final = "mesh:forgotten"
 TEXT_LENGTH_MAX: Final = 200
 CAPABILITIES_MAX: Final = 200
 CONTROLLERS_MAX: Final = 200
-ADDRESSES_MAX: Final = 16
 PENDING_MAX: Final = 16
 ENDS_AT: Final = "peer.ends"
 """The capability that marks a temporary peer; see `UpOptions.ends_at`."""

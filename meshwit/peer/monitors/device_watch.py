@@ -221,7 +221,7 @@ class DeviceWatch:
 
 def refresh_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
     """Update the addresses in this peer's member record; True if they changed."""
-    hosts = tuple(reachable_addresses(interfaces))[: peer_records.ADDRESSES_MAX]
+    hosts = tuple(reachable_addresses(interfaces))
     if hosts == own.profile.addresses:
         return False
     own.change(addresses=hosts)

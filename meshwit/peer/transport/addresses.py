@@ -7,7 +7,7 @@ cannot be reached without. Names are not resolved here.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
@@ -16,6 +16,9 @@ Address: TypeAlias = tuple[str, int]
 
 PORT_MAX: Final = 65535
 HOST_LENGTH_MAX: Final = 255
+ADDRESSES_MAX: Final = 32
+"""Addresses of one peer that are announced, stored and dialled. Lower: a device with many interfaces cannot be reached
+on some of them. Higher: a dial ends before it has tried all."""
 _PRIVATE: Final = tuple(
     map(ipaddress.ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"))
 )
@@ -85,6 +88,27 @@ def is_inside(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress.IP
 def is_neighbour(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> bool:
     """True if a stranger is on the local network. A public IPv4 subnet is not: other customers share it."""
     return is_unrouted(host) or (is_inside(host, networks) and (":" in host or is_private(host)))
+
+
+def is_nearby(host: str, networks: Iterable[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> bool:
+    """True if a host needs neither a router nor a VPN from a device with these local networks."""
+    return is_unrouted(host) or is_inside(host, networks)
+
+
+def in_dialling_order(
+    addresses: Iterable[Address],
+    networks: Sequence[ipaddress.IPv4Network | ipaddress.IPv6Network],
+    own: Collection[Address] = (),
+) -> list[Address]:
+    """Another peer's addresses: those on the local networks first, and otherwise in their order.
+
+    Args:
+        own: where this peer listens. Such an address leads back here even if the other device has it too, as with
+            some VPNs. It is left out, unless there is no other.
+    """
+    unique = list(dict.fromkeys(addresses))
+    others = [each for each in unique if each not in own] or unique
+    return sorted(others, key=lambda each: not is_nearby(each[0], networks))
 
 
 @lru_cache(maxsize=4096)

@@ -82,6 +82,7 @@ class Connection(asyncio.BufferedProtocol):
         local: host of this end; empty if it is unknown.
         relay: the member that relays it, if any; `remote` is then the relay's address.
         is_arranged: it was relayed or punched, so neither side reached the other's listening port.
+        replaces: the id of the connection from which its client moves a link to this one; empty if none.
         is_local: both ends are on one local network.
         end: the reason why no more frames come; None while they may.
     """
@@ -97,6 +98,7 @@ class Connection(asyncio.BufferedProtocol):
         self.parser = FrameParser(Channel.HANDSHAKE)
         self.find_target: FindTarget | None = None
         self.id = b""
+        self.replaces = b""
         self.outgoing = outgoing
         self.remote: Address = ("", 0)
         self.local = ""

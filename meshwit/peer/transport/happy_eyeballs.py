@@ -19,13 +19,11 @@ import socket
 from collections.abc import Iterable, Sequence
 from typing import Final, cast
 
-from meshwit.peer.transport.addresses import Address, format_address
+from meshwit.peer.transport.addresses import ADDRESSES_MAX, Address, format_address
 from meshwit.peer.transport.link_errors import ErrorKind, LinkError
 from meshwit.peer.transport.settings import LinkSettings
 from meshwit.peer.transport.sockets import SocketAddress, limit_segments, prepare_for_links, socket_address
 
-ADDRESSES_MAX: Final = 16
-"""Addresses tried for one peer."""
 _RESOLVED_MAX: Final = 4
 _SIGNIFICANT: Final[tuple[ErrorKind, ...]] = (
     "expelled",

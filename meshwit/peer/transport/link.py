@@ -7,7 +7,8 @@ connection, and `Switched` first on the one that stays if it had sent before; it
 the order holds. If the replaced connection breaks before its `Over` has arrived, messages may be lost: the link then
 ends as `closed`.
 
-A direct connection replaces a relayed one in the same way, whoever dialled it.
+A direct connection replaces a relayed one in the same way, whoever dialled it. So does a connection whose client names
+the one that it replaces, which is how a link moves to the local network.
 
 Both sides reach the same result, since the server of a connection counts it as proved before the client does. The side
 that sends `Over` has both connections. The other side already has the one that stays, or is its client and waits for
@@ -314,18 +315,20 @@ class Link:
         return self.can_upgrade(connection) or (self._retiring is None and connection.outgoing != self.outgoing)
 
     def can_upgrade(self, connection: Connection) -> bool:
-        """True if a direct connection can now replace a relayed one."""
-        return self._retiring is None and self.relay is not None and connection.relay is None
+        """True if a direct connection can now replace a relayed one, or the one that it names."""
+        is_named = bool(connection.replaces) and connection.replaces == self.connection_id
+        return self._retiring is None and connection.relay is None and (self.relay is not None or is_named)
 
     def _rank(self, connection: Connection) -> tuple[bool, bool]:
         return connection.relay is None, connection.outgoing == self._outgoing_stays
 
     def add(self, connection: Connection) -> None:
         """Adds a second connection; one of the two is closed once it is read to its end."""
+        is_upgrade = self.can_upgrade(connection)
         self._take_ownership(connection)
         for _ in range(self._holds):
             connection.hold()
-        if self._rank(connection) > self._rank(self._current):
+        if is_upgrade or self._rank(connection) > self._rank(self._current):
             self._retiring, self._current = self._current, connection
             self._send_session_message(Over(), self._retiring)
             self._send_session_message(Switched())

@@ -2,7 +2,7 @@
 
 At most one outgoing handshake with a peer runs at a time. As soon as TLS has identified the peer, a second attempt
 gives way to the first, and both give way to an existing link. So two connections to one peer exist only if each side
-dialled one, or if an upgrade replaces a relayed connection.
+dialled one, or if an upgrade replaces a connection.
 """
 
 from __future__ import annotations
@@ -79,17 +79,27 @@ class LinkDialer:
         return peer in self._answered
 
     async def link(
-        self, peer: PeerId | None, addresses: Sequence[Address], likely: Address | None, upgrade_s: float | None = None
+        self,
+        peer: PeerId | None,
+        addresses: Sequence[Address],
+        likely: Address | None,
+        upgrade_s: float | None = None,
+        replaces: bytes = b"",
     ) -> Link:
         """The link to a peer; with None, to any member at these addresses. Raises LinkError.
 
         Args:
             upgrade_s: if set, replace a relayed link, and give TCP this long to connect.
+            replaces: the id of a direct connection that the upgrade may replace as well.
         """
 
         async def attempt(dialled: Any, address: Address) -> Link:
             result: asyncio.Future[Link] = asyncio.get_running_loop().create_future()
-            begin = partial(self._to_link, peer=peer, result=result, upgrades=upgrade_s is not None)
+
+            def begin(connection: Connection) -> None:
+                connection.replaces = replaces
+                self._to_link(connection, peer, result, upgrades=upgrade_s is not None)
+
             self._answered.append(peer)
             try:
                 return await self._open(dialled, address, result, begin)
@@ -121,6 +131,26 @@ class LinkDialer:
             return await self._open(dialled, address, result, begin)
 
         return await self._attempts([address], None, attempt, within_s)
+
+    async def check_member(self, addresses: Sequence[Address], within_s: float) -> None:
+        """Returns once a member has proved itself at one of the addresses, without linking to it. Raises LinkError."""
+
+        async def attempt(dialled: Any, address: Address) -> None:
+            result: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+            def may_prove(runner: HandshakeRunner) -> bool:
+                _resolve(result, None)
+                runner.give_up(LinkError("unreachable", "no link is wanted"))
+                return False
+
+            def begin(connection: Connection) -> None:
+                handshake = self._handshakes.client(*self._transport.server(connection), "member")
+                failed = partial(_reject, result)
+                HandshakeRunner(connection, handshake, self._settings.handshake_s, lambda *_: None, failed, may_prove)
+
+            await self._open(dialled, address, result, begin)
+
+        await self._attempts(addresses, None, attempt, within_s)
 
     async def join(self, address: Address) -> JoinStream:
         """A stream to a member, to ask it for admission. Raises LinkError."""
@@ -179,7 +209,7 @@ class LinkDialer:
             runner.give_up(LinkError("unreachable", "there is already a link"))
             return False
 
-        handshake = self._handshakes.client(certificate, key, "member", self._gone.get(who, b""))
+        handshake = self._handshakes.client(certificate, key, "member", self._gone.get(who, b""), connection.replaces)
         runner = HandshakeRunner(connection, handshake, self._settings.handshake_s, proved, failed, may_prove)
         self._pending[who] = runner, result
 

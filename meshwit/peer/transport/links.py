@@ -12,14 +12,14 @@ import logging
 import os
 import random
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network
 from types import MappingProxyType
 from typing import Any, Final, Protocol, TypeVar
 
 from meshwit.model.ids import PeerId
 from meshwit.model.signed_records import Signer, Verifier
-from meshwit.peer.transport.addresses import Address, is_inside, is_neighbour, is_unrouted
+from meshwit.peer.transport.addresses import Address, in_dialling_order, is_inside, is_neighbour, is_unrouted
 from meshwit.peer.transport.connection import Connection
 from meshwit.peer.transport.duplicate_keys import IdentityGuard
 from meshwit.peer.transport.frames import Channel
@@ -198,7 +198,7 @@ class Links:
 
         Args:
             peer: the expected peer; None accepts any that proves membership.
-            addresses: where to dial; the first at which a valid peer answers is used.
+            addresses: where to dial; the first at which a valid peer answers is used, by `in_order`.
             likely: the address of the last link, if known: if that one refuses, the peer counts as refusing.
         """
         if self._closed:
@@ -207,7 +207,7 @@ class Links:
             raise LinkError("identity", "the address leads to this device itself")
         if peer is None:
             try:
-                return await self._dialer.link(None, addresses, likely)
+                return await self._dialer.link(None, self.in_order(addresses), likely)
             except LinkError as error:
                 self._check_duplicate_identity(error)
                 raise
@@ -215,7 +215,7 @@ class Links:
             return self._links[peer]
         task = self._dials.get(peer)
         if task is None:
-            task = asyncio.get_running_loop().create_task(self._reach(peer, addresses, likely))
+            task = asyncio.get_running_loop().create_task(self._reach(peer, self.in_order(addresses), likely))
             self._dials[peer] = task
             task.add_done_callback(lambda done: self._on_dial_done(peer, done))
         return await asyncio.shield(task)
@@ -265,6 +265,10 @@ class Links:
         """Where this peer listens on its interfaces."""
         return self._info().addresses
 
+    def in_order(self, addresses: Iterable[Address]) -> list[Address]:
+        """Another peer's addresses in the order in which this one dials them."""
+        return in_dialling_order(addresses, self.networks(), self.own_addresses)
+
     async def dial_relay(self, addresses: Sequence[Address], ticket: bytes) -> Any:
         """A raw stream through the relay that issued a ticket. Raises LinkError."""
         try:
@@ -282,6 +286,17 @@ class Links:
     async def identify(self, address: Address, within_s: float) -> PeerId:
         """The peer that answers at an address, without linking to it. Raises LinkError."""
         return await self._dialer.identify(address, within_s)
+
+    async def check_member(self, addresses: Sequence[Address], within_s: float) -> None:
+        """Check that a member of this mesh answers at one of the addresses, without linking to it. Raises LinkError."""
+        await self._dialer.check_member(addresses, within_s)
+
+    async def move(self, link: Link, addresses: Sequence[Address], within_s: float) -> None:
+        """Move a link to a connection to one of these addresses, without losing a message. Raises LinkError.
+
+        The peer must support it (`PeerInfo.can_move`), and must not move the link at the same time.
+        """
+        await self._dialer.link(link.peer, addresses, None, within_s, link.connection_id)
 
     async def upgrade(self, peer: PeerId, addresses: Sequence[Address], within_s: float) -> None:
         """Move a relayed link to a connection to one of these addresses. Raises LinkError."""
@@ -442,6 +457,7 @@ class Links:
         """The link of a proved connection: a new one, or the existing one."""
         info = done.info
         connection.parser.only = None
+        connection.replaces = done.replaces
         connection.is_local = not connection.is_arranged and self._is_local(connection.remote[0], info)
         link = self._links.get(info.id)
         if link is not None:

@@ -31,6 +31,7 @@ class PeerInfo(msgspec.Struct, frozen=True, kw_only=True):
         protocol: version agreed on.
         chain: certificates by which the peer was admitted, judged again at each expulsion; empty for a device that
             wants to join.
+        can_move: it lets the other side move their link to another connection; earlier releases end the link instead.
     """
 
     id: PeerId
@@ -43,13 +44,14 @@ class PeerInfo(msgspec.Struct, frozen=True, kw_only=True):
     instance: bytes = b""
     protocol: int = PROTOCOL
     chain: bytes = b""
+    can_move: bool = False
 
 
 def about_of(info: PeerInfo, purpose: Purpose) -> About:
     """The part of `info` to send: all of it between members, the name alone when a device joins."""
     if purpose == "join":
         return About(info.name)
-    return About(info.name, info.version, info.controllers, info.addresses, info.datagram_counter)
+    return About(info.name, info.version, info.controllers, info.addresses, info.datagram_counter, can_move=True)
 
 
 def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain: bytes) -> PeerInfo:
@@ -67,6 +69,7 @@ def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain:
         instance=instance[:INSTANCE_BYTES],
         protocol=protocol,
         chain=chain,
+        can_move=about.can_move,
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -30,17 +29,15 @@ ATTIC = peer_id(b"attic")
 NEAR = ("192.168.1.7", 7723)
 FAR = ("203.0.113.9", 7723)
 SIX = ("fd00::7", 7723)
-HOME = [ipaddress.ip_network("192.168.1.0/24"), ipaddress.ip_network("fd00::/64")]
 
 
-def test_local_network_first_then_last_success():
+def test_last_success_comes_first():
     book = AddressBook()
     book.add_announced(DEN, [FAR, SIX, NEAR], now=10)
     assert book.candidates(DEN, 20) == [FAR, SIX, NEAR]
     book.add_reached(DEN, NEAR, now=11)
     book.add_reached(DEN, FAR, now=12)
     assert book.candidates(DEN, 20) == [FAR, NEAR, SIX]
-    assert book.candidates(DEN, 20, HOME) == [NEAR, SIX, FAR]
 
 
 def test_relayed_announcement_does_not_prove_liveness():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import subprocess
 import sys
 import threading
@@ -14,11 +15,11 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from zeroconf import DNSIncoming
+from zeroconf import DNSAddress, DNSIncoming, DNSOutgoing, DNSQuestion
 
 from meshwit.model.ids import mesh_id
 from meshwit.peer.mesh.lan import discovery
-from meshwit.peer.mesh.lan.discovery import Discovery, announced_hosts, browse
+from meshwit.peer.mesh.lan.discovery import Discovery, browse
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind
 from meshwit.peer.mesh.lan.mdns_responder import CLOSE_LIMIT_S, Responder
 from meshwit.peer.mesh.lan.sightings import (
@@ -31,6 +32,7 @@ from meshwit.peer.mesh.lan.sightings import (
     mesh_hash,
     read_sighting,
 )
+from tests.mesh.untidy_networks import ANNEX, LAN, VPN, plug, shared, vlans, wired
 from tests.netlab import Host, Netlab, command, require_netlab
 from tests.patience import PATIENCE_S, advance_clock, run_steadily
 
@@ -175,8 +177,8 @@ def test_missing_interface_is_tolerated():
 def test_sockets_close_although_the_farewell_times_out():
     async def main() -> None:
         responder = Responder(4, lambda _: None, lambda _: None)
-        await responder.open(["127.0.0.1"])
-        await responder.announce(INSTANCE, HASH, 7723, ["127.0.0.1"])
+        await responder.open({"127.0.0.1": Interface("lo", InterfaceKind.LOOPBACK, ("127.0.0.1/8",))})
+        await responder.announce(INSTANCE, INSTANCE, HASH, 7723)
         zeroconf = responder._zeroconf.zeroconf
         transports = [reader.transport for reader in zeroconf.engine.readers]
         closing = asyncio.create_task(responder.close())
@@ -275,12 +277,27 @@ def hosts_of(found: Sequence[Any]) -> list[str]:
     return [host for host, _ in found[3]]
 
 
-def test_addresses_are_announced_per_interface():
-    cable = Interface("eth0", InterfaceKind.REAL, ("10.0.0.7/24", "fe80::1%eth0/64"))
-    wifi = Interface("wlan0", InterfaceKind.REAL, ("10.0.1.7/24", "fe80::2%wlan0/64"))
-    direct = Interface("eth1", InterfaceKind.REAL, ("fe80::3%eth1/64",))
-    assert announced_hosts([cable]) == ["10.0.0.7", "fe80::1%eth0"]
-    assert announced_hosts([cable, wifi, direct]) == ["10.0.0.7", "10.0.1.7", "fe80::3%eth1"]
+def test_addresses_are_announced_per_interface(tmp_path):
+    """Linux lets one socket join the group on 20 interfaces. The listener's two networks lie on both sides of that."""
+    many = [plug(0, ANNEX), shared("usb0"), shared("docker0"), plug(0, VPN), *vlans(0, 19), plug(0, LAN)]
+    with wired([many, [plug(1, LAN)], [plug(2, ANNEX)]], tmp_path, ipv6=False) as (lab, _):
+        Running(lab.host(0)).until("up")
+        # A question from the port of mDNS is answered by multicast, and one from another port by unicast.
+        for index, segment, port in ((1, LAN, 5353), (1, LAN, 0), (2, ANNEX, 5353), (2, ANNEX, 0)):
+            question = DNSOutgoing(0, multicast=False, id_=index + port)  # zeroconf ignores a repeated packet
+            question.add_question(DNSQuestion(SERVICE, 12, 1))
+            with lab.host(index).entered(), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asker:
+                own = socket.inet_aton(plug(index, segment).host)
+                asker.settimeout(PATIENCE_S)
+                asker.bind(("", port))
+                asker.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, own)
+                asker.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.251") + own)
+                asker.sendto(question.packets()[0], ("224.0.0.251", 5353))
+                hosts: list[str] = []
+                while not hosts:
+                    records = DNSIncoming(asker.recv(9000)).answers()
+                    hosts = [socket.inet_ntoa(each.address) for each in records if isinstance(each, DNSAddress)]
+            assert hosts == [plug(0, segment).host]
 
 
 def test_hosts_discover_each_other(lab):

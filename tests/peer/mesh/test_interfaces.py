@@ -187,3 +187,11 @@ def test_container_bridge_is_skipped_under_any_name(tmp_path, monkeypatch):
     assert inner == {"br-shop", "br-idle"}
     found = select_interfaces(addresses, {}, inner_bridges=inner)
     assert [each.name for each in found if not each.skipped] == ["br-lan", "eth1"]
+
+
+def test_each_of_many_interfaces_keeps_an_address():
+    real = [
+        Interface(f"vlan{each}", InterfaceKind.REAL, (f"10.1.{each}.1/24", f"fd{each:02}::1/64")) for each in range(23)
+    ]
+    found = reachable_addresses([*real, Interface("wg0", InterfaceKind.VPN, ("100.64.0.1/24",), skipped="a VPN")])
+    assert len(found) == 32 and {"100.64.0.1", *(f"10.1.{each}.1" for each in range(23))} <= set(found)

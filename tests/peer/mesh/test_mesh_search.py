@@ -162,6 +162,36 @@ def test_code_reaches_its_issuer(tmp_path):
     run_near_meshes(tmp_path, test, "ada den")
 
 
+@pytest.mark.parametrize("issuer", [0, 1])
+def test_code_reaches_members_that_share_an_address(tmp_path, issuer):
+    async def test(bob, *doors):
+        newcomer = Newcomer(bob)
+        newcomer.search._named = [[doors[0].member.address, each.member.address] for each in doors]
+        newcomer.owner.typed.put_nowait(doors[issuer].admissions.new_code()[0])
+        assert (await newcomer.enter()).membership.mesh == doors[issuer].member.keeper.mesh
+
+    run_near_meshes(tmp_path, test, "ada den")
+
+
+def test_wrong_code_counts_once_at_a_member_with_several_addresses(tmp_path):
+    """Three wrong attempts would block its codes."""
+
+    async def test(bob, door):
+        newcomer = Newcomer(bob, door)
+        host, port = door.member.address
+        newcomer.search._named = [[(each, port)] for each in ("localhost", f"::ffff:{host}", "LOCALHOST")]
+        code, _ = door.admissions.new_code()
+        number, first, second = code.split("-")
+        newcomer.owner.typed.put_nowait(f"{number}-{first}-{'otter' if second != 'otter' else 'violin'}")
+        searching = asyncio.create_task(newcomer.enter())
+        await until(lambda: newcomer.owner.wrong)
+        assert door.kinds().count("refused") == 1
+        newcomer.owner.typed.put_nowait(code)
+        await searching
+
+    run_near_meshes(tmp_path, test)
+
+
 def test_request_is_repeated_when_member_returns(tmp_path):
     async def test(bob, door):
         newcomer = Newcomer(bob, door)

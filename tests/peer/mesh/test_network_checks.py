@@ -107,6 +107,19 @@ def test_each_problem_has_hint(fields, state, what, do):
     assert finding.why
 
 
+@pytest.mark.parametrize(
+    ("fields", "advice"),
+    [
+        ({"own_mesh": "", "running": False}, "member: meshwit up --peer HOST"),
+        ({}, "meshwit leave, then meshwit up --peer HOST"),
+        ({"has_met_members": True}, "meshwit down, then meshwit up --peer HOST"),
+    ],
+)
+def test_advice_without_multicast_depends_on_the_membership(fields, advice):
+    found = problems(changed(multicast={"192.168.1.7": "dropped"}, peers_alive=1, **fields))
+    assert any(each.do.endswith(advice) for each in found)
+
+
 def test_firewall_matters_only_with_missing_peer():
     assert problems(changed(macos=15)) == problems(changed(macos=14, peers_alive=3)) == []
     assert problems(changed(firewalls=("ufw", "firewalld", "Windows", "macOS", "nftables"))) == []

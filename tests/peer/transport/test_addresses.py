@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_network
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshwit.peer.transport.addresses import format_address, from_socket, normalize_address, parse_address
+from meshwit.peer.transport.addresses import (
+    format_address,
+    from_socket,
+    in_dialling_order,
+    normalize_address,
+    parse_address,
+)
 from meshwit.peer.transport.host_limits import ConnectionGate, TokenBuckets, host_group
 
 
@@ -82,3 +90,11 @@ def test_an_ipv6_network_counts_as_one_host():
     assert host_group("2001:db8:0:1::1") != host_group("2001:db8::1")
     assert host_group("fe80::1%2") != host_group("fe80::2%2")
     assert host_group("10.0.0.7") == "10.0.0.7"
+
+
+def test_local_network_is_dialled_first_and_this_peer_never():
+    vpn, shared, lan, link_local = ("100.64.0.2", 1), ("10.55.0.1", 1), ("192.168.1.2", 1), ("fe80::2%3", 1)
+    local = [ip_network("192.168.1.0/24"), ip_network("10.55.0.0/24")]
+    assert in_dialling_order([vpn, shared, lan, link_local, vpn], local, [shared]) == [lan, link_local, vpn]
+    assert in_dialling_order([vpn, shared], local, [("10.55.0.1", 2)]) == [shared, vpn], "another peer on this device"
+    assert in_dialling_order([shared], local, [shared]) == [shared], "so that the failure names the cause"

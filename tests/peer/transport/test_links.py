@@ -54,6 +54,33 @@ def test_messages_arrive_both_ways_in_order(tmp_path):
     run(main)
 
 
+@pytest.mark.parametrize("dialler", [0, 1])
+def test_moved_link_loses_no_message(tmp_path, dialler):
+    async def main():
+        async with peers(tmp_path, "a", "b") as both:
+            a, b = both
+            await both[dialler].links.connect(None, [both[1 - dialler].address])
+            for peer in both:
+                await peer.until(peer.ups)
+            link, back, sent = a.links.links[b.id], b.links.links[a.id], []
+            for _ in range(3):
+                before = link.connection_id
+                while link.connection_id == before:  # a move does nothing until the previous one has ended
+                    moving = asyncio.create_task(a.links.move(link, [b.address], 20))
+                    while not moving.done():
+                        sent.append(b"%d" % len(sent))
+                        assert link.send(Channel.JOB, sent[-1]) and back.send(Channel.JOB, sent[-1])
+                        await asyncio.sleep(0)
+                    await moving
+                for peer in both:
+                    await peer.until(lambda each=peer: len(each.got) == len(sent))
+            assert link.info.can_move and back.connection_id == link.connection_id
+            for peer in both:
+                assert [payload for _, payload in peer.got] == sent and not peer.downs()
+
+    run(main)
+
+
 def test_peers_exchange_descriptions(tmp_path):
     async def main():
         async with peers(tmp_path, "a", "b") as (a, b):

@@ -63,6 +63,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
         seen: peers of other devices seen by mDNS.
         other_meshes: names of other meshes that the running peer met.
         peers_alive: peers in the mesh, this one included.
+        has_met_members: its mesh has had another member.
         lost: names of members that vanished without a goodbye.
         clock_s: seconds since 1970.
         newest_file_s: latest modification time of a file in the home folder.
@@ -93,6 +94,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     seen: tuple[SightedPeer, ...] = ()
     other_meshes: tuple[str, ...] = ()
     peers_alive: int = 0
+    has_met_members: bool = False
     lost: tuple[str, ...] = ()
     clock_s: float = CLOCK_MIN_S
     newest_file_s: float = 0.0
@@ -210,7 +212,7 @@ def _check_interfaces(observed: Observations) -> Iterator[Finding]:
             if vpn
             else listed or "there is no other"
         )
-        do = "name a peer's address: meshwit up --peer HOST" if vpn else connect
+        do = _naming_advice(observed) if vpn else connect
         yield Finding(state="fail", what="interfaces: none leads to other devices", why=why, do=do)
     elif not kinds & {InterfaceKind.REAL, InterfaceKind.SWITCH}:
         yield Finding(
@@ -221,15 +223,24 @@ def _check_interfaces(observed: Observations) -> Iterator[Finding]:
         )
     else:
         yield Finding(what=f"interfaces: {shown}", why=f"not used: {listed}" if listed else "")
-    if all(host.startswith("169.254.") for each in used for host in each.hosts if "." in host) and any(
-        "." in host for interface in used for host in interface.hosts
-    ):
+    hosts4 = [host for each in used for host in each.hosts if ":" not in host]
+    if hosts4 and all(host.startswith("169.254.") for host in hosts4):
         yield Finding(
             state="warn",
             what=f"interfaces: {shown} has a self-assigned address",
             why="no router answered; devices at a router are not seen from here",
             do="unless this is a cable from device to device, look at the connection to the router",
         )
+
+
+def _naming_advice(observed: Observations) -> str:
+    """How to reach a member by its address. A device that found nobody at its first start has a mesh of its own."""
+    joining = "meshwit up --peer HOST"
+    if not observed.own_mesh:
+        return f"name a member: {joining}"
+    rejoining = f"meshwit down, then {joining}" if observed.running else joining
+    moving = f"join the mesh of another device by its address: meshwit leave, then {joining}"
+    return f"name a member of {observed.own_mesh_name!r}: {rejoining}" if observed.has_met_members else moving
 
 
 def _has_link_to_other_device(observed: Observations) -> bool:
@@ -245,7 +256,7 @@ def _check_multicast(observed: Observations) -> Iterator[Finding]:
                 state="fail",
                 what=f"multicast: none from {host}",
                 why=reason,
-                do="let UDP port 5353 in and out through the firewall, or name a peer: meshwit up --peer HOST",
+                do=f"let UDP port 5353 in and out through the firewall, or {_naming_advice(observed)}",
             )
     leads = any(each.kind is not InterfaceKind.LOOPBACK for each in observed.interfaces if not each.skipped)
     if leads and observed.discovery_fault and not any(observed.multicast.values()):
@@ -253,7 +264,7 @@ def _check_multicast(observed: Observations) -> Iterator[Finding]:
             state="fail",
             what="multicast: mDNS did not start",
             why=observed.discovery_fault,
-            do="name a peer: meshwit up --peer HOST",
+            do=_naming_advice(observed),
         )
     if leads and observed.multicast and not any(observed.multicast.values()) and not observed.discovery_fault:
         yield Finding(what=f"multicast: works on {', '.join(observed.multicast)}")
@@ -317,9 +328,7 @@ def _check_other_peers(observed: Observations) -> Iterator[Finding]:
             )
             if alone
             else "the members were found by their addresses",
-            do="on the other device: meshwit up, then meshwit doctor; or name this one there: meshwit up --peer HOST"
-            if alone
-            else "",
+            do=f"on the other device: meshwit up, then meshwit doctor; or {_naming_advice(observed)}" if alone else "",
         )
 
 

@@ -19,14 +19,14 @@ import meshwit
 from meshwit.model.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.exec.dedicated.sandbox import find_sandbox
-from meshwit.peer.mesh.address_book import DEFAULT_PORT
+from meshwit.peer.mesh.address_book import DEFAULT_PORT, AddressBookFile
 from meshwit.peer.mesh.doctor.diagnosis import DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.doctor.file_view_findings import diagnose_views
 from meshwit.peer.mesh.lan.discovery import Discovery
-from meshwit.peer.mesh.lan.interfaces import current_interfaces
+from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, current_interfaces, ip_address, networks
 from meshwit.peer.mesh.lan.multicast_probe import multicast_error
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
-from meshwit.peer.transport.addresses import Address
+from meshwit.peer.transport.addresses import Address, in_dialling_order
 from meshwit.peer.trust.certificates import expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey
@@ -35,7 +35,7 @@ from meshwit.peer.trust.profile_store import read_membership
 from meshwit.requirements.allowed_functions import SANDBOX
 from meshwit.system import SYSTEM
 from meshwit.system.full_disk import full_disk, is_full
-from meshwit.system.home import default_folder
+from meshwit.system.home import ADDRESS_BOOK_FILE, default_folder
 from meshwit.system.sandbox.tiers import BUBBLEWRAP, apparmor_remedy
 from meshwit.workspace.file_view.availability import view_capabilities
 
@@ -86,8 +86,7 @@ async def observe(
     """The observations; takes five seconds at most."""
     folder = home or default_folder()
     interfaces = tuple(await asyncio.to_thread(current_interfaces))
-    hosts = [host for each in interfaces if not each.skipped for host in each.hosts if "." in host]
-    all_hosts = {host for each in interfaces for host in each.hosts}
+    hosts = [host for each in interfaces if not each.skipped for host in each.hosts if ":" not in host]
     discovery_faults: list[str] = []
     seen: list[SightedPeer] = []
     faults: dict[str, str] = {}
@@ -98,9 +97,9 @@ async def observe(
 
     async def find_peers() -> None:
         found, fault = await _browse()
-        found = [each for each in found if each.instance != instance]  # perhaps still with an earlier address
+        others = [each for each in found if each.instance != instance]
         discovery_faults.append(fault)
-        seen.extend(await _dial_others(found, {(host, port) for host in all_hosts}))
+        seen.extend(await _dial_others(others[:SEEN_MAX], interfaces))
 
     async def probe_multicast() -> None:
         faults.update(zip(hosts, await asyncio.gather(*map(multicast_error, hosts)), strict=True))
@@ -146,6 +145,7 @@ async def observe(
         seen=tuple(seen),
         other_meshes=tuple(mesh.other_meshes) if mesh else (),
         peers_alive=mesh.peers_alive if mesh else 0,
+        has_met_members=await asyncio.to_thread(_has_met_members, folder) or any(not each.me for each in peers),
         lost=tuple(each.name for each in peers if each.state == "dead"),
         clock_s=time.time(),
         newest_file_s=newest,
@@ -173,11 +173,14 @@ async def _browse() -> tuple[list[Sighting], str]:
         await discovery.close()
 
 
-async def _dial_others(found: Iterable[Sighting], own: set[Address]) -> list[SightedPeer]:
-    """Dials the addresses of all sighted peers but this device's own."""
-    others = [each for each in found if not own & set(each.addresses)][:SEEN_MAX]
-    dialled = await _dial([address for each in others for address in each.addresses])
-    return [SightedPeer(each, {address: dialled[address] for address in each.addresses}) for each in others]
+async def _dial_others(others: Sequence[Sighting], interfaces: Sequence[Interface]) -> list[SightedPeer]:
+    """Dials the sighted peers. An address that this device shares with one of them would lead back here."""
+    hosts = {ip_address(host) for each in interfaces for host in each.hosts}
+    local = networks(each for each in interfaces if each.kind is not InterfaceKind.VPN)
+    own = {address for each in others for address in each.addresses if ip_address(address[0]) in hosts}
+    ordered = {each: in_dialling_order(each.addresses, local, own) for each in others}
+    dialled = await _dial(address for addresses in ordered.values() for address in addresses)
+    return [SightedPeer(each, {address: dialled[address] for address in ordered[each]}) for each in others]
 
 
 async def _dial(addresses: Iterable[Address]) -> dict[Address, DialOutcome]:
@@ -235,6 +238,10 @@ def _stored_membership(folder: Path) -> Membership | None:
             if (membership := read_membership(path)) is not None:
                 return membership
     return None
+
+
+def _has_met_members(folder: Path) -> bool:
+    return any(AddressBookFile(path / ADDRESS_BOOK_FILE).book.peers for path in folder.glob("peers/*"))
 
 
 def _profile_errors(folder: Path) -> list[tuple[str, str]]:

@@ -1,8 +1,9 @@
 """Finds peers on the local network by mDNS, and announces this one there.
 
 A peer that is found is a hint where to dial, never a sign of life: a killed peer stays listed for 19 minutes. Only real
-interfaces are used (`meshwit.peer.mesh.lan.interfaces`). Interfaces that appear later, or come back after sleep, are
-used from then on. Without multicast the peer still works, and `fault` holds the reason.
+interfaces are used (`meshwit.peer.mesh.lan.interfaces`), and each announces its own addresses. Interfaces that appear
+later, or come back after sleep, are used from then on. Without multicast the peer still works, and `fault` holds the
+reason.
 """
 
 from __future__ import annotations
@@ -12,19 +13,13 @@ import contextlib
 import os
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 import msgspec
 
-from meshwit.peer.mesh.lan.interfaces import (
-    Interface,
-    InterfaceKind,
-    current_interfaces,
-    ip_address,
-    reachable_addresses,
-)
-from meshwit.peer.mesh.lan.mdns_responder import Family, Responder, check_group_join
+from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, current_interfaces, ip_address
+from meshwit.peer.mesh.lan.mdns_responder import INTERFACES_MAX, Family, Responder, check_group_join
 from meshwit.peer.mesh.lan.network_changes import NetworkChanges
 from meshwit.peer.mesh.lan.sightings import Sighting, Sightings
 from meshwit.peer.timers.ticks import next_tick
@@ -38,8 +33,6 @@ TRY_AGAIN_S: Final = 30.0
 ASK_AFTER_S: Final = (0.2, 0.3)
 ASK_AGAIN_S: Final = 15.0
 """Query interval until a peer is seen: responses may have been lost."""
-REPORTED_MAX: Final = 12
-"""Addresses in an announcement, which has to fit into one datagram."""
 SLEPT_S: Final = 20.0
 """A check delayed by this much means that the device slept."""
 
@@ -71,7 +64,6 @@ class Discovery:
         self._sightings.ignore(self.instance)
         self._responders: list[Responder] = []
         self._announced: tuple[str, int] | None = None
-        self._vpn_hosts: tuple[str, ...] = ()
         self._failed = False
         self._changing = asyncio.Lock()
         self._opened = asyncio.Event()
@@ -151,13 +143,13 @@ class Discovery:
 
     async def _begin(self, view: _View) -> None:
         await self._release()
-        self.interfaces, self._vpn_hosts = view.used, view.vpn_hosts
+        self.interfaces = view.used
         self._failed = False
-        faults: dict[Family, list[str]] = {4: list(view.refused4.values()), 6: list(view.refused6.values())}
-        if view.hosts4:
-            faults[4] += await self._open(4, view.hosts4)
-        if view.hosts6:
-            faults[6] += await self._open(6, view.hosts6)
+        faults = {family: list(view.refused[family]) for family in FAMILIES}
+        for family in FAMILIES:
+            sources = list(view.sources[family].items())
+            for start in range(0, len(sources), INTERFACES_MAX):
+                faults[family] += await self._open(family, dict(sources[start : start + INTERFACES_MAX]))
         # IPv6 alone may be missing or broken: peers are found without it.
         heard = {each.family for each in self._responders}
         reasons = faults[4] or ([] if 4 in heard else faults[6])
@@ -177,31 +169,27 @@ class Discovery:
                 for responder in self._responders:
                     responder.ask(direct=True)
 
-    async def _open(self, family: Family, hosts: Sequence[str]) -> list[str]:
-        via = str(family)
+    async def _open(self, family: Family, sources: Mapping[str, Interface]) -> list[str]:
+        via = str(len(self._responders))
         responder = Responder(
             family, lambda each: self._on_sighting(each, via), lambda each: self._on_removal(each, via)
         )
         # Added before it opens: a caller that cancels this finds it in the list.
         self._responders.append(responder)
         try:
-            await responder.open(hosts)
+            await responder.open(sources)
         except OSError as error:
             await responder.close()
             self._responders.remove(responder)
             self._failed = True
-            return [f"no mDNS over IPv{family} on {', '.join(hosts)}: {error.strerror or error}"]
+            return [f"no mDNS over IPv{family} on {', '.join(sources)}: {error.strerror or error}"]
         return []
 
     async def _announce_again(self) -> None:
         if self._announced is None or not self._responders:
             return
-        mesh_hash, port = self._announced
-        hosts = [*announced_hosts(self.interfaces), *self._vpn_hosts]
-        hosts = sorted(dict.fromkeys(hosts), key=lambda host: (ip_address(host).is_link_local, ":" in host))[
-            :REPORTED_MAX
-        ]
-        await asyncio.gather(*(each.announce(self.instance, mesh_hash, port, hosts) for each in self._responders))
+        server = secrets.token_hex(16)
+        await asyncio.gather(*(each.announce(self.instance, server, *self._announced) for each in self._responders))
 
     async def _release(self) -> None:
         if self._asking is not None:
@@ -221,16 +209,6 @@ class Discovery:
         lost = self._sightings.remove(instance, via)
         if lost is not None and self._on_lost is not None:
             self._on_lost(lost)
-
-
-def announced_hosts(interfaces: Sequence[Interface]) -> list[str]:
-    """The addresses to announce. All are sent on every interface, but a link-local address is valid only on its own,
-    so with several interfaces it is omitted if its interface has another address."""
-    found: list[str] = []
-    for interface in interfaces:
-        others = [host for host in interface.hosts if not ip_address(host).is_link_local]
-        found += others if others and len(interfaces) > 1 else interface.hosts
-    return found
 
 
 async def browse(
@@ -259,35 +237,28 @@ async def browse(
 
 
 class _View(msgspec.Struct, frozen=True):
-    """The interfaces in use, and the addresses from which mDNS can be sent or not."""
+    """The interfaces in use, those that can send mDNS by their source address, and the reasons why others cannot."""
 
     used: tuple[Interface, ...]
-    vpn_hosts: tuple[str, ...]
-    hosts4: tuple[str, ...]
-    hosts6: tuple[str, ...]
-    refused4: dict[str, str]
-    refused6: dict[str, str]
+    sources: dict[Family, dict[str, Interface]]
+    refused: dict[Family, list[str]]
     silent: bool = False
 
 
 def _read_interfaces(survey: Survey) -> _View:
     """Reads the interfaces. One that refuses multicast would make zeroconf fail on all, so each is tried before."""
-    found = tuple(survey())
-    used = tuple(each for each in found if not each.skipped)
+    used = tuple(each for each in survey() if not each.skipped)
     silent = os.environ.get(MULTICAST_VARIABLE, "").strip().lower() == "off"
-    speaking = () if silent else used
-    hosts4, hosts6 = (tuple(h for each in speaking if (h := _source_address(each, family))) for family in FAMILIES)
-    refused4 = {host: fault for host in hosts4 if (fault := check_group_join(4, host))}
-    refused6 = {host: fault for host in hosts6 if (fault := check_group_join(6, host))}
-    return _View(
-        used=used,
-        vpn_hosts=tuple(reachable_addresses(each for each in found if each.kind is InterfaceKind.VPN)),
-        hosts4=tuple(host for host in hosts4 if host not in refused4),
-        hosts6=tuple(host for host in hosts6 if host not in refused6),
-        refused4=refused4,
-        refused6=refused6,
-        silent=silent,
-    )
+    view = _View(used, {family: {} for family in FAMILIES}, {family: [] for family in FAMILIES}, silent)
+    for family in () if silent else FAMILIES:
+        for interface in used:
+            if not (host := _source_address(interface, family)):
+                continue
+            if fault := check_group_join(family, host):
+                view.refused[family].append(fault)
+            else:
+                view.sources[family][host] = interface
+    return view
 
 
 def _source_address(interface: Interface, family: Family) -> str:

@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol, TypeAlias
 import msgspec
 import psutil
 
+from meshwit.peer.transport.addresses import ADDRESSES_MAX
 from meshwit.system import SYSTEM
 
 VARIABLE: Final = "MESHWIT_INTERFACES"
@@ -206,12 +207,19 @@ def reachable_addresses(interfaces: Iterable[Interface]) -> list[str]:
     """Addresses at which others may reach this device: of the interfaces in use, then of VPNs, without link-local IPv6.
 
     A link-local address names another interface on every device: only a peer that receives it on the link knows which.
+    Of too many addresses, the first ones of each interface stay.
     """
     found = list(interfaces)
     inner = [each for each in found if not each.skipped]
     outer = [each for each in found if each.kind is InterfaceKind.VPN and each.addresses and each not in inner]
-    hosts = [host for each in (*inner, *outer) for host in each.hosts]
-    return [host for host in hosts if not (":" in host and ip_address(host).is_link_local)]
+    ranks = {
+        host: rank
+        for each in (*inner, *outer)
+        for rank, host in enumerate(each.hosts)
+        if not (":" in host and ip_address(host).is_link_local)
+    }
+    kept = sorted(ranks, key=ranks.__getitem__)[:ADDRESSES_MAX]
+    return [host for host in ranks if host in kept]
 
 
 def networks(interfaces: Iterable[Interface]) -> list[IpNetwork]:

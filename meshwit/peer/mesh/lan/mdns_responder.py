@@ -2,19 +2,22 @@
 
 IPv4 and IPv6 have a responder each, so that a failure of one does not affect the other (and macOS refuses IPv4 groups
 on IPv6 sockets). Instance names are random, so no probing for conflicts is needed, and announcing takes no time.
+
+A response may contain only the addresses of the interface on which it is sent (RFC 6762, section 6.2), but zeroconf
+sends the same packet on all of them. So its responses are narrowed on their way out. One zeroconf for each interface
+would double the sockets, and on Linux each of them would receive and parse the packets of all interfaces.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import secrets
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, Literal
 
 from meshwit.lazy import is_installed
-from meshwit.peer.mesh.lan.interfaces import ip_address, local_networks
+from meshwit.peer.mesh.lan.interfaces import Interface, ip_address, local_networks, networks
 from meshwit.peer.mesh.lan.sightings import MESH_FIELD, SERVICE, Sighting, read_sighting
 from meshwit.peer.transport.addresses import is_inside, is_private, normalize_address
 
@@ -22,6 +25,7 @@ HAS_ZEROCONF: Final = is_installed("zeroconf")
 """It has no wheel for Android, and is optional there."""
 if HAS_ZEROCONF:
     from zeroconf import (  # type: ignore[attr-defined]
+        DNSAddress,
         DNSOutgoing,
         DNSQuestion,
         DNSQuestionType,
@@ -41,6 +45,10 @@ RECORD_TTL_S: Final = 1125
 LOOKUPS_MAX: Final = 16
 LOOKUP_MS: Final = 1500
 CLOSE_LIMIT_S: Final = 2.0
+INTERFACES_MAX: Final = 20
+"""Interfaces of one responder. It receives on one socket, which Linux lets join 20 groups (`igmp_max_memberships`)."""
+ANNOUNCED_MAX: Final = 12
+"""Addresses of one interface in an announcement, which has to fit into one datagram."""
 
 Family = Literal[4, 6]
 
@@ -63,8 +71,63 @@ class _LocalSources(asyncio.DatagramProtocol):
         self._inner.connection_lost(exc)
 
 
+if HAS_ZEROCONF:
+
+    class _PerInterface(Zeroconf):
+        """Sends each response with the addresses of the interface through which it leaves."""
+
+        def __init__(self, sources: Mapping[str, Interface], version: IPVersion) -> None:
+            self._sources = sources
+            super().__init__(interfaces=list(sources), ip_version=version)
+
+        def async_send(
+            self,
+            out: DNSOutgoing,
+            addr: str | None = None,
+            port: int = MDNS_PORT,
+            v6_flow_scope: tuple[()] | tuple[int, int] = (),
+            transport: Any = None,
+        ) -> None:
+            if out.is_query():
+                super().async_send(out, addr, port, v6_flow_scope, transport)
+                return
+            for sender in [transport] if transport else self.engine.senders:
+                interface = self._interface_of(sender) if addr is None else self._interface_to(addr, v6_flow_scope)
+                hosts = {ip_address(host).packed for host in announced_hosts(interface)} if interface else set()
+                super().async_send(_narrowed(out, hosts), addr, port, v6_flow_scope, sender)
+
+        def _interface_of(self, sender: Any) -> Interface | None:
+            return self._sources.get(str(ip_address(sender.sock_name[0])))
+
+        def _interface_to(self, host: str, flow_scope: tuple[()] | tuple[int, int]) -> Interface | None:
+            """The interface on whose network a host is."""
+            if flow_scope and flow_scope[1]:
+                in_zone = (each for each in self.engine.senders if each.sock_name[3] == flow_scope[1])
+                return next(map(self._interface_of, in_zone), None)
+            return next((each for each in self._sources.values() if is_inside(host, networks([each]))), None)
+
+
+def announced_hosts(interface: Interface) -> tuple[str, ...]:
+    """The addresses that are announced on an interface."""
+    return interface.hosts[:ANNOUNCED_MAX]
+
+
+def _narrowed(response: DNSOutgoing, hosts: Collection[bytes]) -> DNSOutgoing:
+    """A copy of a response without the address records of other hosts than these, which are packed."""
+    copy = DNSOutgoing(response.flags, response.multicast, response.id)
+    for question in response.questions:
+        copy.add_question(question)
+    for record, now in response.answers:
+        if not isinstance(record, DNSAddress) or record.address in hosts:
+            copy.add_answer_at_time(record, now)
+    for record in response.additionals:
+        if not isinstance(record, DNSAddress) or record.address in hosts:
+            copy.add_additional_answer(record)
+    return copy
+
+
 class Responder:
-    """Receives and announces on the interfaces with the given addresses, from `open` to `close`.
+    """Receives and announces on up to `INTERFACES_MAX` interfaces, from `open` to `close`.
 
     Args:
         on_seen: called with a new or changed record.
@@ -75,19 +138,28 @@ class Responder:
         self.family: Family = family
         self._on_seen = on_seen
         self._on_gone = on_gone
+        self._interfaces: list[Interface] = []
         self._zeroconf: AsyncZeroconf | None = None
         self._browser: AsyncServiceBrowser | None = None
         self._record: AsyncServiceInfo | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def open(self, hosts: Sequence[str]) -> None:
-        """Starts to listen, and asks for peers. Raises OSError."""
+    async def open(self, sources: Mapping[str, Interface]) -> None:
+        """Starts to listen, and asks for peers. Raises OSError.
+
+        Args:
+            sources: the interfaces, each by the address from which it sends.
+        """
         if not HAS_ZEROCONF:
             raise OSError("zeroconf is not installed (SKIP_CYTHON=1 pip install zeroconf)")
-        bare = [str(ip_address(host)) for host in hosts]
+        # zeroconf ignores zones, and takes the first interface with an address. VLANs share their link-local one.
+        bare: dict[str, Interface] = {}
+        for host, interface in sources.items():
+            bare.setdefault(str(ip_address(host)), interface)
+        self._interfaces = list(bare.values())
         version = IPVersion.V4Only if self.family == 4 else IPVersion.V6Only
         try:
-            self._zeroconf = AsyncZeroconf(interfaces=bare, ip_version=version)
+            self._zeroconf = AsyncZeroconf(zc=_PerInterface(bare, version))
         except (RuntimeError, ValueError) as error:
             raise OSError(str(error)) from error
         try:
@@ -113,18 +185,23 @@ class Responder:
             asked.add_question(question)
             self._zeroconf.zeroconf.async_send(asked)
 
-    async def announce(self, instance: str, mesh_hash: str, port: int, hosts: Sequence[str]) -> None:
-        """Announces a peer of that mesh at these hosts, in place of the previous announcement."""
+    async def announce(self, instance: str, server: str, mesh_hash: str, port: int) -> None:
+        """Announces a peer of that mesh, in place of the previous announcement.
+
+        Args:
+            server: the name that owns the addresses. A new one makes others drop the earlier addresses at once.
+        """
         await self.withdraw()
         if self._zeroconf is None:
             return
+        hosts = (str(ip_address(host)) for each in self._interfaces for host in announced_hosts(each))
         record = AsyncServiceInfo(
             SERVICE,
             f"{instance}.{SERVICE}",
             port=port,
             properties={MESH_FIELD: mesh_hash},
-            server=f"{secrets.token_hex(16)}.local.",
-            parsed_addresses=[str(ip_address(host)) for host in hosts],
+            server=f"{server}.local.",
+            parsed_addresses=list(dict.fromkeys(hosts)),
             other_ttl=RECORD_TTL_S,
         )
         with contextlib.suppress(Error):

@@ -20,7 +20,8 @@ from meshwit.peer.transport.addresses import Address, normalize_address
 
 SERVICE: Final = "_meshwit._tcp.local."
 MESH_FIELD: Final = "m"
-ADDRESSES_MAX: Final = 8
+ADDRESSES_MAX: Final = 16
+"""Addresses of one sighting. Earlier releases announce up to 12, of which only the last may be on this network."""
 SIGHTINGS_MAX: Final = 256
 OWN_MAX: Final = 32
 NEWS_BURST: Final = 256
@@ -73,7 +74,7 @@ def read_sighting(
 class Sightings:
     """Peers seen now. Times are `now`, monotonic seconds.
 
-    The same peer is seen over IPv4 and IPv6: `via` says over which, and it is gone only when neither sees it any more.
+    Several responders see the same peer: `via` says which, and the peer is gone only when none sees it any more.
     When there are too many, the oldest is dropped: a flood of invented peers cannot keep out the next real one.
     """
 
@@ -97,23 +98,23 @@ class Sightings:
         """Records a sighting; returns the merged one if it is new or changed, else None."""
         if sighting.instance in self._own:
             return None
-        by_version = self._seen.pop(sighting.instance, {})
-        before = _merge(by_version) if by_version else None
-        by_version[via] = sighting
-        self._seen[sighting.instance] = by_version
+        by_responder = self._seen.pop(sighting.instance, {})
+        before = _merge(by_responder) if by_responder else None
+        by_responder[via] = sighting
+        self._seen[sighting.instance] = by_responder
         while len(self._seen) > SIGHTINGS_MAX:
             del self._seen[next(iter(self._seen))]
-        after = _merge(by_version)
+        after = _merge(by_responder)
         return after if after != before and self._may_notify(now) else None
 
     def remove(self, instance: str, via: str) -> Sighting | None:
-        """Remove a withdrawn or expired record; return the sighting if the peer is gone on both IP versions."""
-        by_version = self._seen.get(instance)
-        if by_version is None or via not in by_version:
+        """Remove a withdrawn or expired record; return the sighting if the peer is gone for all responders."""
+        by_responder = self._seen.get(instance)
+        if by_responder is None or via not in by_responder:
             return None
-        last = _merge(by_version)
-        del by_version[via]
-        if by_version:
+        last = _merge(by_responder)
+        del by_responder[via]
+        if by_responder:
             return None
         del self._seen[instance]
         return last
@@ -131,10 +132,10 @@ class Sightings:
         return True
 
 
-def _merge(by_version: Mapping[str, Sighting]) -> Sighting:
+def _merge(by_responder: Mapping[str, Sighting]) -> Sighting:
     """Merges the sightings of one peer; the newest determines mesh and port."""
-    *_, newest = by_version.values()
-    hosts = [host for each in by_version.values() for host, _ in each.addresses]
+    *_, newest = by_responder.values()
+    hosts = [host for each in by_responder.values() for host, _ in each.addresses]
     return msgspec.structs.replace(newest, addresses=_addresses(hosts, newest.port))
 
 

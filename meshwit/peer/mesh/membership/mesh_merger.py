@@ -106,7 +106,7 @@ class MeshMerger:
         try:
             while (sighting := self._merge_target()) is not None:
                 joined = await enter_open_mesh(
-                    self._links.open_join, self._keeper.signer, self._name, sighting.addresses
+                    self._links.open_join, self._keeper.signer, self._name, self._links.in_order(sighting.addresses)
                 )
                 if (
                     joined is not None

@@ -1,36 +1,40 @@
 """Find a mesh for a starting device to rejoin or join, or create one. Shell.
 
 Tries in order: a saved membership; an invite; a member among the user's other peers on this device; a nearby mesh,
-requesting admission while the owner may type a code; a new mesh.
+requesting admission from each one while the owner may type a code; a new mesh.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, assert_never
 
 import msgspec
 
+from meshwit.model.ids import PeerId
 from meshwit.peer.control.peer_options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.mesh.address_book import DEFAULT_PORT, resolve
 from meshwit.peer.mesh.lan.discovery import Discovery
-from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.lan.sightings import mesh_hash
+from meshwit.peer.mesh.membership.join_advice import explain_code_failure, explain_unanswered
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
+from meshwit.peer.mesh.membership.member_probe import AnsweringPeer, Hint, MemberProbe
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.mesh.membership.named_hosts import find_other_mesh
 from meshwit.peer.mesh.membership.reply_exchange import ReplyExchange, plan_exchange
 from meshwit.peer.transport.addresses import Address, format_address
-from meshwit.peer.transport.happy_eyeballs import open_tcp
 from meshwit.peer.transport.join_stream import JoinStream
 from meshwit.peer.transport.link_errors import LinkError
 from meshwit.peer.transport.links import Links
 from meshwit.peer.transport.nat.doctor_findings import explain_silence
 from meshwit.peer.transport.nat.reply_codes import REPLY_S
-from meshwit.peer.transport.settings import DEFAULTS
 from meshwit.peer.trust.certificates import Certificate, clean_name
 from meshwit.peer.trust.code_words import read_code
 from meshwit.peer.trust.join_effects import (
@@ -66,17 +70,18 @@ INVITE_TRIES_S: Final = 60.0
 """Time for which a device with an invite looks for a member."""
 PUNCH_TURN_S: Final = 15.0
 """Time for punching before the token's addresses are tried again."""
-ANSWER_S: Final = 3.5
-"""Time for any of its addresses to accept a connection, before NAT is reported."""
 WHOSE_S: Final = 60.0
 """Timeout of the ownership prompt. Without an answer, the device starts unowned."""
 ASK_AGAIN_S: Final = 2.0
 ASK_OPEN_AGAIN_S: Final = 60.0
 """Pause before an open mesh that the owner did not ask for is asked again: it issues a certificate each time."""
-MEMBERS_MAX: Final = 32
-"""Members to ask. One would do for approval, but a code is known only to the member that shows it."""
+MESHES_MAX: Final = 16
+"""Meshes in which a request waits at the same time."""
+PROBES_MAX: Final = 64
+"""Connections at the same time. Lower: addresses that lead nowhere delay a join; higher: macOS runs out of files."""
 
 OpenJoin = Callable[[Address], Awaitable[JoinStream]]
+ShowWords = Callable[[str, str], None]
 
 
 class MeshPlace(msgspec.Struct, frozen=True):
@@ -124,9 +129,18 @@ class MeshSearch:
         self._problem = "no member was found on this network"
         self._refusal = ""
         self._name = name
-        self._members: dict[Address, tuple[Address, ...]] = {}
-        """Members seen or named: all addresses of each, by its first one."""
-        self._member_added = asyncio.Event()
+        self._named: list[Hint] = []
+        self._sighted = asyncio.Event()
+        self._discovery = Discovery(lambda _: self._sighted.set())
+        self._browsed_at = 0.0
+        """The time by which all members on the local network should have answered."""
+        self._places = asyncio.Semaphore(PROBES_MAX)
+        self._turn = asyncio.Lock()
+        self._not_before: dict[PeerId, float] = {}
+        """When a member may be asked for approval again."""
+        self._meshes: dict[str, str] = {}
+        """The names of the meshes that have taken a request, by the argument of `_ask_mesh`."""
+        self._said: set[str] = set()
 
     async def enter(self) -> MeshPlace:
         """Finds or founds a mesh. Raises UpError."""
@@ -134,6 +148,10 @@ class MeshSearch:
         if options.invite:
             return await self._join_by_invite(options.invite)
         if not options.new:
+            for membership in self._home.memberships()[:1] if options.peers else ():
+                keeper = MembershipKeeper(self._profile, membership)
+                if error := await find_other_mesh(self._links, keeper, options.peers):
+                    raise error
             adopted = self._home.adopt(self._profile, time.time(), self._name)
             if adopted is not None:
                 return MeshPlace(adopted, (), f"joined {adopted.mesh_name}, the mesh of your other peer on this device")
@@ -146,65 +164,42 @@ class MeshSearch:
             token = read_token(text, time.time())
         except ValueError as error:
             raise UpError(str(error), "a member makes one with: meshwit invite --token") from error
-        for host, port in (*token.addresses, *self._options.peers):
-            self._add(((host, port or DEFAULT_PORT),))
-        discovery = Discovery(self._on_sighting)
+        self._named = [[(host, port or DEFAULT_PORT)] for host, port in (*token.addresses, *self._options.peers)]
         try:
-            await discovery.start()
+            await self._discovery.start()
             return await self._redeem(token)
         finally:
-            await discovery.close()
+            await self._discovery.close()
 
     async def _redeem(self, token: Token) -> MeshPlace:
         """Offer the token to the members that answer. If none does, explain why, and try an exchange of codes."""
-        issuer, started = token.chain[-2], time.monotonic()
+        issuer, mesh, started = token.chain[-2], mesh_hash(token.mesh), time.monotonic()
         exchange: ReplyExchange | None = None
         is_explained = False
         while time.monotonic() - started < (REPLY_S if exchange else INVITE_TRIES_S):
-            self._member_added.clear()
-            left = [address for each in self._members.values() for address in each]
-            while (address := await self._first_to_answer(left)) is not None:
-                left.remove(address)
-                ended = await self._join_through([address], token=token)
-                if isinstance(ended, JoinRefused) and ended.ticket:
-                    ended = await self._join_through(
-                        [address], token=token, open_join=partial(self._connect_by_relay, ended.ticket)
-                    )
-                if joined := self._check_admission(ended):  # the member may not know that this address leads to it
-                    return msgspec.structs.replace(
-                        self._finish_join(joined, issuer), contacts=(address, *joined.addresses)
-                    )
-            if self._member_added.is_set():
-                continue
+            async with self._probe(lambda: [*self._seen(mesh), *self._named]) as probe:
+                async for _, address in probe:
+                    ended = await self._join_through(address, token=token)
+                    if isinstance(ended, JoinRefused) and ended.ticket:
+                        by_relay = partial(self._connect_by_relay, ended.ticket)
+                        ended = await self._join_through(address, token=token, open_join=by_relay)
+                    if joined := self._check_admission(ended):
+                        return self._finish_join(joined, issuer)
+            self._sighted.clear()
+            seen = {address for hint in self._seen(mesh) for address in hint}
+            for address, error in probe.unanswered():
+                if address in seen and not self._refusal:  # it is on this network, so NAT is not the cause
+                    self._refusal = explain_unanswered(address, error)
             if not is_explained and time.monotonic() - started >= ASK_AGAIN_S:
                 is_explained, exchange = True, self._explain_silence(token)
             if exchange is None:
-                await self._wait_for_member(ASK_AGAIN_S)
-            elif joined := self._check_admission(
-                await self._join_through([exchange.join_at], token=token, open_join=self._punch)
-            ):
+                await self._wait_for_sighting(ASK_AGAIN_S)
+                continue
+            ended = await self._join_through(exchange.join_at, token=token, open_join=self._punch)
+            if joined := self._check_admission(ended):
                 return msgspec.structs.replace(self._finish_join(joined, issuer), exchange=exchange)
-        raise UpError(f"no member of {token.mesh_name} admitted this device: {self._problem}", "run: meshwit doctor")
-
-    async def _first_to_answer(self, addresses: Sequence[Address]) -> Address | None:
-        """Race the addresses, since most lead nowhere from another network. A new sighting ends the race."""
-
-        async def race() -> Address | None:
-            try:
-                sock, address = await open_tcp(addresses, DEFAULTS)
-            except LinkError:
-                return None
-            sock.close()
-            return address
-
-        racing, sighted = asyncio.create_task(race()), asyncio.create_task(self._member_added.wait())
-        try:
-            await asyncio.wait((racing, sighted), timeout=ANSWER_S, return_when=asyncio.FIRST_COMPLETED)
-            return racing.result() if racing.done() else None
-        finally:
-            racing.cancel()
-            sighted.cancel()
-            await asyncio.gather(racing, sighted, return_exceptions=True)
+        problem = self._refusal or self._problem
+        raise UpError(f"no member of {token.mesh_name} admitted this device: {problem}", "run: meshwit doctor")
 
     def _check_admission(self, ended: Joined | JoinRefused) -> Joined | None:
         """The admission, if it is one. Raises UpError for a refusal that every member would repeat."""
@@ -244,22 +239,22 @@ class MeshSearch:
         if options.new:
             return self._create_mesh()
         await self._name_members(options.peers)
-        discovery = Discovery(self._on_sighting)
         try:
-            await discovery.start()
-            if not self._members and not discovery.deaf:
-                await self._wait_for_member(BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0))
-                if options.mine and not (self._members or options.peers):
+            await self._discovery.start()
+            self._browsed_at = 0.0 if self._discovery.deaf else time.monotonic() + BROWSE_S
+            if not self._hints() and not self._discovery.deaf:
+                await self._wait_for_sighting(BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0))
+                if options.mine and not (self._hints() or options.peers):
                     self._prompt.say(f"no mesh found yet: looking for your other device for {BROWSE_MINE_S:g} s more")
-                    await self._wait_for_member(BROWSE_MINE_S)
-            if not self._members:
+                    await self._wait_for_sighting(BROWSE_MINE_S)
+            if not self._hints():
                 if options.peers:
                     asked = ", ".join(format_address(each) for each in options.peers)
                     raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
                 return self._create_mesh()
             return await self._request_admission()
         finally:
-            await discovery.close()
+            await self._discovery.close()
 
     def _create_mesh(self) -> MeshPlace:
         """Create a mesh named after the user and host, and an owner identity for this device."""
@@ -314,89 +309,149 @@ class MeshSearch:
             await asyncio.gather(waiting, typing, return_exceptions=True)
 
     async def _wait_for_approval(self) -> Joined:
-        """Asks the members one after the other, and waits at the first that takes the request."""
-        reasons_shown: set[str] = set()
-        not_before: dict[tuple[Address, ...], float] = {}
+        """Waits in all meshes nearby at once, or in that of the hosts that the owner named."""
+        if self._named:
+            return await self._ask_mesh("", lambda: self._named, self._seen)
+        requests: dict[str, asyncio.Task[Joined]] = {}
+        try:
+            while True:
+                self._sighted.clear()
+                for mesh in (each.mesh_hash for each in self._discovery.sightings):
+                    if mesh not in requests and len(requests) < MESHES_MAX:
+                        requests[mesh] = asyncio.create_task(self._ask_mesh(mesh, partial(self._seen, mesh)))
+                sighted = asyncio.create_task(self._sighted.wait())
+                try:
+                    await asyncio.wait((sighted, *requests.values()), return_when=asyncio.FIRST_COMPLETED)
+                finally:
+                    sighted.cancel()
+                for request in requests.values():
+                    if request.done():
+                        return request.result()
+        finally:
+            for request in requests.values():
+                request.cancel()
+            await asyncio.gather(*requests.values(), return_exceptions=True)
+
+    async def _ask_mesh(self, mesh: str, *sources: Callable[[], Sequence[Hint]]) -> Joined:
+        """Asks the members of each source in turn, and waits at the first that takes the request."""
         while True:
-            for addresses in list(self._members.values()):
-                if time.monotonic() < not_before.get(addresses, 0.0):
-                    continue
-                ended = await self._join_through(addresses, accept_open=self._options.open)
-                if isinstance(ended, Joined):
-                    return ended
-                if ended.why is RefusalKind.EXPELLED:
-                    raise UpError(ended.reason, ended.hint)
-                if ended.why is RefusalKind.OPEN_MESH:
-                    not_before[addresses] = time.monotonic() + ASK_OPEN_AGAIN_S
-                if ended.reason not in reasons_shown:
-                    hint = f"; {ended.hint}" if ended.why is RefusalKind.OPEN_MESH else ""
-                    self._prompt.say(f"{ended.reason}{hint}")
-                reasons_shown.add(ended.reason)
+            for hints in sources:
+                async with self._probe(hints) as probe:
+                    async for member in probe:
+                        if joined := await self._ask_member(mesh, member):
+                            return joined
+                for unanswered in probe.unanswered():
+                    self._say_once(explain_unanswered(*unanswered))
             await asyncio.sleep(ASK_AGAIN_S)
 
-    async def _join_by_code(self, code: str) -> Joined | None:
-        """Tries the code at all members, since only the one that shows it knows it."""
-        problem, answered = "no member could be reached", False
-        for addresses in list(self._members.values()):
-            ended = await self._join_through(addresses, code=code)
+    async def _ask_member(self, mesh: str, member: AnsweringPeer) -> Joined | None:
+        if time.monotonic() < self._not_before.get(member.id, 0.0):
+            return None
+        turn = ExitStack()
+
+        def show(words: str, name: str) -> None:
+            turn.close()
+            self._meshes[mesh] = name
+            self._prompt.found(list(self._meshes.values()))
+            self._prompt.words(words, name)
+
+        self._not_before[member.id] = math.inf  # a second request would displace this one
+        pause_s = 0.0
+        try:
+            if self._options.open:  # two open meshes must not both admit this device
+                await self._turn.acquire()
+                turn.callback(self._turn.release)
+            ended = await self._join_through(member.address, accept_open=self._options.open, show=show)
             if isinstance(ended, Joined):
+                turn.pop_all()  # the search is over, so no other mesh gets a turn
                 return ended
-            # An answer does not end the search: the peer that gave it may not belong to the mesh at all.
-            if not answered:
-                problem = f"{ended.reason}; {ended.hint}" if ended.hint else ended.reason
-                answered = ended.why not in (RefusalKind.UNKNOWN_CODE, RefusalKind.GIVEN_UP, RefusalKind.FULL)
-        self._prompt.wrong_code(problem)
+            if ended.why is RefusalKind.EXPELLED:
+                raise UpError(ended.reason, ended.hint)
+            is_open = ended.why is RefusalKind.OPEN_MESH
+            pause_s = ASK_OPEN_AGAIN_S if is_open else 0.0
+            self._say_once(f"{ended.reason}; {ended.hint}" if is_open else ended.reason)
+            return None
+        finally:
+            turn.close()
+            self._not_before[member.id] = time.monotonic() + pause_s
+
+    async def _join_by_code(self, code: str) -> Joined | None:
+        """Tries the code at every member, since only the one that shows it knows it."""
+        refusals: list[tuple[Address, JoinRefused]] = []
+        async with self._probe(self._hints) as probe:
+            while True:
+                async for _, address in probe:
+                    ended = await self._join_through(address, code=code)
+                    if isinstance(ended, Joined):
+                        return ended
+                    # A refusal does not end the search: the peer that gave it may belong to another mesh.
+                    refusals.append((address, ended))
+                if (left_s := self._browsed_at - time.monotonic()) <= 0:
+                    break
+                self._sighted.clear()
+                await self._wait_for_sighting(left_s)
+        failure = explain_code_failure(refusals, probe.unanswered())
+        (self._prompt.wrong_code if failure.is_wrong else self._prompt.say)(failure.text)
         return None
+
+    def _say_once(self, text: str) -> None:
+        if text not in self._said:
+            self._said.add(text)
+            self._prompt.say(text)
 
     # --- one member --------------------------------------------------------------------------------------------
 
     async def _join_through(
         self,
-        addresses: Sequence[Address],
+        address: Address,
         *,
         code: str = "",
         token: Token | None = None,
         accept_open: bool = False,
+        show: ShowWords = lambda _words, _name: None,
         open_join: OpenJoin | None = None,
     ) -> Joined | JoinRefused:
-        """Try to join through one member; an unreachable member counts as GIVEN_UP."""
-        problem = "it has no address"
-        for address in addresses:
-            try:
-                stream: JoinStream = await (open_join or self._links.open_join)(address)
-            except LinkError as error:
-                problem = f"{format_address(address)}: {error.message}"
-                continue
-            ending: list[Joined | JoinRefused] = []
-            joiner = Joiner(
-                self._profile.key,
-                stream.peer_key,
-                self._name,
-                os.urandom,
-                code=code,
-                token=token,
-                accept_open=accept_open,
-                confirm=True,
-            )
-            asked: list[Confirm] = []
-            conversation = JoinConversation(joiner, stream, partial(self._perform, stream, asked, ending))
-            with suppress(LinkError):
-                await conversation.run(joiner.start(time.time()))
-            if asked and not ending:
-                agreed = await self._prompt.confirm(asked[0].words, asked[0].name)
-                conversation.perform(joiner.confirm(time.time()) if agreed else joiner.deny(time.time()))
-            if ending:
-                return ending[0]
-            problem = f"{format_address(address)} hung up"
-        return JoinRefused(problem, "", RefusalKind.GIVEN_UP)
+        """Try to join through the member at an address; an unreachable member counts as GIVEN_UP."""
+        try:
+            stream: JoinStream = await (open_join or self._links.open_join)(address)
+        except LinkError as error:
+            return JoinRefused(f"{format_address(address)}: {error.message}", "", RefusalKind.GIVEN_UP)
+        ending: list[Joined | JoinRefused] = []
+        joiner = Joiner(
+            self._profile.key,
+            stream.peer_key,
+            self._name,
+            os.urandom,
+            code=code,
+            token=token,
+            accept_open=accept_open,
+            confirm=True,
+        )
+        asked: list[Confirm] = []
+        conversation = JoinConversation(joiner, stream, partial(self._perform, stream, show, asked, ending))
+        with suppress(LinkError):
+            await conversation.run(joiner.start(time.time()))
+        if asked and not ending:
+            agreed = await self._prompt.confirm(asked[0].words, asked[0].name)
+            conversation.perform(joiner.confirm(time.time()) if agreed else joiner.deny(time.time()))
+        if not ending:
+            return JoinRefused(f"{format_address(address)} hung up", "", RefusalKind.GIVEN_UP)
+        if isinstance(ending[0], Joined) and open_join != self._punch:
+            # This address is known to lead to a member. Most of those that it names may not, from here.
+            return msgspec.structs.replace(ending[0], addresses=(address,))
+        return ending[0]
 
     def _perform(
-        self, stream: JoinStream, asked: list[Confirm], ending: list[Joined | JoinRefused], effect: Effect
+        self,
+        stream: JoinStream,
+        show: ShowWords,
+        asked: list[Confirm],
+        ending: list[Joined | JoinRefused],
+        effect: Effect,
     ) -> None:
         match effect:
             case Show(words=words, name=name):
-                self._prompt.found([name])
-                self._prompt.words(words, name)
+                show(words, name)
             case Joined() | JoinRefused():
                 ending.append(effect)
             case AskCode():
@@ -449,25 +504,27 @@ class MeshSearch:
 
     # --- members to ask ----------------------------------------------------------------------------------------
 
-    async def _wait_for_member(self, timeout_s: float) -> None:
+    async def _wait_for_sighting(self, timeout_s: float) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                await self._member_added.wait()
-
-    def _on_sighting(self, sighting: Sighting) -> None:
-        self._add(sighting.addresses)
+                await self._sighted.wait()
 
     async def _name_members(self, addresses: Sequence[Address]) -> None:
         for host, port in addresses:
             try:
-                self._add(tuple(await resolve((host, port or DEFAULT_PORT))))
+                self._named.append(await resolve((host, port or DEFAULT_PORT)))
             except OSError as error:
                 self._prompt.say(str(error))
 
-    def _add(self, addresses: tuple[Address, ...]) -> None:
-        if addresses and (addresses[0] in self._members or len(self._members) < MEMBERS_MAX):
-            self._members[addresses[0]] = addresses
-            self._member_added.set()
+    def _seen(self, mesh: str = "") -> list[Hint]:
+        """The members on the local network: those of the mesh with that hash, or all."""
+        return [each.addresses for each in self._discovery.sightings if mesh in ("", each.mesh_hash)]
+
+    def _hints(self) -> list[Hint]:
+        return [*self._named, *self._seen()]
+
+    def _probe(self, hints: Callable[[], Sequence[Hint]]) -> MemberProbe:
+        return MemberProbe(self._links, hints, self._places)
 
 
 async def enter_open_mesh(

@@ -38,7 +38,9 @@ class HandshakeFactory:
         self._info = info
         self._verify = verify
 
-    def client(self, certificate: bytes, server_key: bytes, purpose: Purpose, gone: bytes = b"") -> ClientHandshake:
+    def client(
+        self, certificate: bytes, server_key: bytes, purpose: Purpose, gone: bytes = b"", replaces: bytes = b""
+    ) -> ClientHandshake:
         """Makes the side that dialled."""
         return ClientHandshake(
             authority=self._authority,
@@ -49,6 +51,7 @@ class HandshakeFactory:
             nonce=self._entropy(NONCE_BYTES),
             purpose=purpose,
             gone=gone,
+            replaces=replaces,
         )
 
     def server(self, joins: bool, refuses: Callable[[PeerId, bytes], str], *, nearby: bool = True) -> ServerHandshake:

@@ -27,7 +27,7 @@ def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFa
     match refusal.code:
         case "wrong_mesh":
             return HandshakeFailed(
-                "wrong_mesh", f"{peer} belongs to another mesh", "`meshwit up` shows the available meshes"
+                "wrong_mesh", f"{peer} belongs to another mesh", "to join that one, run `meshwit leave` first"
             )
         case "expelled":
             return HandshakeFailed("expelled", f"{peer} refuses this device: {text}", "a member must invite it again")

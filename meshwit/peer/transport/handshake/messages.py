@@ -29,6 +29,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     controllers: dict[str, str] = {}
     addresses: tuple[tuple[str, int], ...] = ()
     datagram_counter: int = 0
+    can_move: bool = False
 
 
 class Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="type"):
@@ -56,12 +57,17 @@ class Challenge(msgspec.Struct, frozen=True, tag="challenge", tag_field="type"):
 
 
 class Proof(msgspec.Struct, frozen=True, tag="proof", tag_field="type"):
-    """Authenticates the client. `gone` is the id of its last lost connection to this server."""
+    """Authenticates the client.
+
+    `gone` is the id of its last lost connection to this server. `replaces` is the id of the connection from which it
+    moves the link to this one.
+    """
 
     signature: bytes
     chain: bytes = b""
     about: About = About()
     gone: bytes = b""
+    replaces: bytes = b""
 
 
 class HandshakeAccepted(msgspec.Struct, frozen=True, tag="ready", tag_field="type"):

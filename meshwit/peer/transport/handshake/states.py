@@ -89,11 +89,12 @@ class SendPayload(msgspec.Struct, frozen=True):
 
 
 class Proved(msgspec.Struct, frozen=True):
-    """The handshake succeeded. `gone` is the field of the client's `Proof`."""
+    """The handshake succeeded. `gone` and `replaces` are the fields of the client's `Proof`."""
 
     info: PeerInfo
     purpose: Purpose
     gone: bytes = b""
+    replaces: bytes = b""
 
 
 Effect: TypeAlias = SendPayload | Proved | HandshakeFailed
@@ -198,10 +199,12 @@ class ClientHandshake(_HandshakeSide):
         nonce: bytes,
         purpose: Purpose = "member",
         gone: bytes = b"",
+        replaces: bytes = b"",
         protocols: tuple[int, int] = (PROTOCOL_MIN, PROTOCOL),
     ) -> None:
         super().__init__(authority, verify, about, certificate, nonce, protocols, HandshakeState.AWAIT_CHALLENGE)
         self._gone = gone
+        self._replaces = replaces
         self._purpose: Purpose = purpose
         self._server_key = server_key
         self._challenge: Challenge | None = None
@@ -230,7 +233,7 @@ class ClientHandshake(_HandshakeSide):
         challenge = self._challenge
         chain = challenge.chain if self._purpose == "member" else b""
         info = proved_info(challenge.key, message.about, challenge.instance, challenge.protocol, chain)
-        return [Proved(info, self._purpose)]
+        return [Proved(info, self._purpose, replaces=self._replaces)]
 
     def _prove(self, challenge: Challenge) -> list[Effect]:
         low, high = self._protocols
@@ -262,7 +265,8 @@ class ClientHandshake(_HandshakeSide):
         self._challenge = challenge
         chain = self._authority.chain if self._purpose == "member" else b""
         about = about_of(self._info, self._purpose)
-        return [SendPayload(_ENCODER.encode(Proof(signer.sign(_CLIENT_LABEL + signed), chain, about, self._gone)))]
+        proof = Proof(signer.sign(_CLIENT_LABEL + signed), chain, about, self._gone, self._replaces)
+        return [SendPayload(_ENCODER.encode(proof))]
 
     @property
     def connection_id(self) -> bytes:
@@ -373,7 +377,7 @@ class ServerHandshake(_HandshakeSide):
         about = about_of(self._info, hello.purpose) if member else About(self._shown_name)
         return [
             SendPayload(_ENCODER.encode(HandshakeAccepted(about))),
-            Proved(info, hello.purpose, proof.gone),
+            Proved(info, hello.purpose, proof.gone, proof.replaces),
         ]
 
 

@@ -11,6 +11,7 @@ from meshwit.peer.transport.addresses import Address, format_address
 from meshwit.peer.transport.nat.reachability import routable
 
 LINKS_SHOWN_MAX: Final = 16
+ADDRESSES_SHOWN_MAX: Final = 8
 
 
 def remedy(port: int) -> str:
@@ -24,7 +25,9 @@ def remedy(port: int) -> str:
 def explain_silence(addresses: Sequence[Address], issuer: str, port: int, *, has_outside: bool) -> str:
     """Why a token's addresses may not answer, and what to do."""
     public = [each for each in addresses if routable(each[:1])]
-    tried = ", ".join(map(format_address, public or addresses)) or "any address"
+    tried = ", ".join(map(format_address, (public or addresses)[:ADDRESSES_SHOWN_MAX])) or "any address"
+    if len(public or addresses) > ADDRESSES_SHOWN_MAX:
+        tried += " or its other addresses"
     cause = (
         "NAT or a firewall blocks the connection, or its peer is not running"
         if public
