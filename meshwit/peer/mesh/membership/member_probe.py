@@ -23,6 +23,7 @@ LOOK_EVERY_S: Final = 0.1
 
 Hint: TypeAlias = Sequence[Address]
 """Addresses at which one member is said to listen."""
+HintSource: TypeAlias = Callable[[], Iterable[Hint]]
 
 
 class AnsweringPeer(NamedTuple):
@@ -36,13 +37,15 @@ class MemberProbe:
     """One round of connections. Inside `async with`, iterating yields each peer that answers, once.
 
     Args:
-        hints: returns the hints; those that appear during the round are tried too.
+        sources: each returns hints, and is used once those of the previous ones are exhausted. Hints that appear during
+            the round are tried too.
         places: limits the connections that are open at the same time.
     """
 
-    def __init__(self, links: Links, hints: Callable[[], Iterable[Hint]], places: asyncio.Semaphore) -> None:
+    def __init__(self, links: Links, sources: Sequence[HintSource], places: asyncio.Semaphore) -> None:
         self._links = links
-        self._hints = hints
+        self._sources = sources
+        self._sources_used = 1
         self._places = places
         self._attempts: dict[Address, asyncio.Task[PeerId | LinkError]] = {}
         self._yielded: set[PeerId] = set()
@@ -66,9 +69,12 @@ class MemberProbe:
                     self._yielded.add(peer)
                     return AnsweringPeer(peer, address)
             running = [each for each in self._attempts.values() if not each.done()]
-            if not running:
+            if running:
+                await asyncio.wait(running, timeout=LOOK_EVERY_S, return_when=asyncio.FIRST_COMPLETED)
+            elif self._sources_used < len(self._sources):
+                self._sources_used += 1
+            else:
                 raise StopAsyncIteration
-            await asyncio.wait(running, timeout=LOOK_EVERY_S, return_when=asyncio.FIRST_COMPLETED)
 
     def unanswered(self) -> list[tuple[Address, LinkError]]:
         """For each hint at which nobody answered, its most promising address and the failure there."""
@@ -80,6 +86,9 @@ class MemberProbe:
             if len(failures) == len(ordered):
                 found.update(failures[:1])
         return list(found.items())
+
+    def _hints(self) -> list[Hint]:
+        return [hint for source in self._sources[: self._sources_used] for hint in source()]
 
     def _start_attempts(self) -> None:
         """Starts with the best address of each hint, so that members with many addresses do not delay the others."""

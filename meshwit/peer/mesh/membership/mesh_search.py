@@ -25,7 +25,7 @@ from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.sightings import mesh_hash
 from meshwit.peer.mesh.membership.join_advice import explain_code_failure, explain_unanswered
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
-from meshwit.peer.mesh.membership.member_probe import AnsweringPeer, Hint, MemberProbe
+from meshwit.peer.mesh.membership.member_probe import AnsweringPeer, Hint, HintSource, MemberProbe
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.named_hosts import find_other_mesh
 from meshwit.peer.mesh.membership.reply_exchange import ReplyExchange, plan_exchange
@@ -311,7 +311,7 @@ class MeshSearch:
     async def _wait_for_approval(self) -> Joined:
         """Waits in all meshes nearby at once, or in that of the hosts that the owner named."""
         if self._named:
-            return await self._ask_mesh("", lambda: self._named, self._seen)
+            return await self._ask_mesh("", *self._sources())
         requests: dict[str, asyncio.Task[Joined]] = {}
         try:
             while True:
@@ -332,16 +332,15 @@ class MeshSearch:
                 request.cancel()
             await asyncio.gather(*requests.values(), return_exceptions=True)
 
-    async def _ask_mesh(self, mesh: str, *sources: Callable[[], Sequence[Hint]]) -> Joined:
-        """Asks the members of each source in turn, and waits at the first that takes the request."""
+    async def _ask_mesh(self, mesh: str, *sources: HintSource) -> Joined:
+        """Asks the members in turn, and waits at the first that takes the request."""
         while True:
-            for hints in sources:
-                async with self._probe(hints) as probe:
-                    async for member in probe:
-                        if joined := await self._ask_member(mesh, member):
-                            return joined
-                for unanswered in probe.unanswered():
-                    self._say_once(explain_unanswered(*unanswered))
+            async with self._probe(*sources) as probe:
+                async for member in probe:
+                    if joined := await self._ask_member(mesh, member):
+                        return joined
+            for unanswered in probe.unanswered():
+                self._say_once(explain_unanswered(*unanswered))
             await asyncio.sleep(ASK_AGAIN_S)
 
     async def _ask_member(self, mesh: str, member: AnsweringPeer) -> Joined | None:
@@ -378,7 +377,7 @@ class MeshSearch:
     async def _join_by_code(self, code: str) -> Joined | None:
         """Tries the code at every member, since only the one that shows it knows it."""
         refusals: list[tuple[Address, JoinRefused]] = []
-        async with self._probe(self._hints) as probe:
+        async with self._probe(*self._sources()) as probe:
             while True:
                 async for _, address in probe:
                     ended = await self._join_through(address, code=code)
@@ -523,8 +522,12 @@ class MeshSearch:
     def _hints(self) -> list[Hint]:
         return [*self._named, *self._seen()]
 
-    def _probe(self, hints: Callable[[], Sequence[Hint]]) -> MemberProbe:
-        return MemberProbe(self._links, hints, self._places)
+    def _sources(self) -> list[HintSource]:
+        """The hosts that the owner named, in their order, and then the local network."""
+        return [*(partial(tuple, [each]) for each in self._named), self._seen]
+
+    def _probe(self, *sources: HintSource) -> MemberProbe:
+        return MemberProbe(self._links, sources, self._places)
 
 
 async def enter_open_mesh(
