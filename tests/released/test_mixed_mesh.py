@@ -46,6 +46,19 @@ def test_release_uses_own_modules_and_entry_points(released: Path) -> None:
     assert out.split() == [str(released / "meshwit")] * 2
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("founder", ["released", "today"])
+def test_both_versions_find_each_other_by_mdns(founder: str, released: Path, tmp_path: Path) -> None:
+    require_netlab()
+    code = {"released": released, "today": TODAY}
+    names = sorted(code, key=lambda name: name != founder)
+    with members(tmp_path, {name: code[name] for name in names}) as (first, second):
+        first.up("--new")
+        first.wait_until_up()
+        second.up()
+        wait_for(lambda: "found the mesh" in second.read_log(), "it finds the mesh", first, second)
+
+
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("founder", ["released", "today"])
 def test_both_versions_join_work_and_take_over(founder: str, released: Path, tmp_path: Path) -> None:

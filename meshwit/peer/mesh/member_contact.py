@@ -220,7 +220,6 @@ class MemberContact:
     def moved(self, hosts: Collection[str]) -> None:
         """Handle a change of this device's addresses; `hosts` are all that it has now."""
         self.links.own_addresses_changed(hosts)
-        self._lan_links.reconsider()
         self.remote_members.moved()
         self.traversal.reachability.forget_observations()
         self.traversal.check_addresses()
@@ -303,6 +302,8 @@ class MemberContact:
         """Announces a record to all members, this peer included."""
         self._learn(self.me, topic, payload)
         self.gossip_service.publish(topic, payload, expires_at)
+        if topic == peer_records.MEMBER:  # this device may be on another network now
+            self._lan_links.reconsider()
 
     def publish_load(self, load: LoadProfile, now: float) -> None:
         """Stores the present load, and announces it to others if it affects their decisions."""

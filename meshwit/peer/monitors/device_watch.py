@@ -19,7 +19,13 @@ from meshwit.peer.control.views import DeviceLimits
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.mesh import peer_records
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
-from meshwit.peer.mesh.lan.interfaces import Interface, current_interfaces, own_hosts, reachable_addresses
+from meshwit.peer.mesh.lan.interfaces import (
+    Interface,
+    current_interfaces,
+    forget_local_networks,
+    own_hosts,
+    reachable_addresses,
+)
 from meshwit.peer.mesh.lan.network_changes import NetworkChanges
 from meshwit.peer.mesh.local_record import OwnMember
 from meshwit.peer.mesh.member_contact import MemberContact
@@ -174,6 +180,7 @@ class DeviceWatch:
                 if not changes.poll():
                     continue
                 interfaces = await asyncio.to_thread(current_interfaces)
+                forget_local_networks()
                 self._events.check_network(interfaces)
                 if refresh_addresses(self._own, interfaces):
                     self._contact.publish(peer_records.MEMBER, peer_records.encode(self._own.profile))

@@ -233,6 +233,11 @@ def local_networks() -> list[IpNetwork]:
     return _local_networks(int(time.monotonic()))
 
 
+def forget_local_networks() -> None:
+    """Makes `local_networks` current after a change. A link keeps the route that it was given when it opened."""
+    _local_networks.cache_clear()
+
+
 @lru_cache(maxsize=1)
 def _local_networks(_second: int) -> list[IpNetwork]:
     return networks(each for each in current_interfaces() if each.kind is not InterfaceKind.VPN)
