@@ -58,11 +58,11 @@ def make_submission(
     offer: Offer,
     blobs: BlobStore,
     elsewhere: Container[str] = (),
-    home: Path | None = None,
+    protected: ProtectedPaths | None = None,
 ) -> Submission:
     """Build a submission from the typed values and those of `asked.earlier`, reading any files. Raises PeerError.
 
-    `home` is that of the peer.
+    The job of a shared link cannot use the `protected` paths.
     """
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
@@ -73,7 +73,7 @@ def make_submission(
     if upload is not None:
         uploaded_files(upload)
     try:
-        files = _choose_files(asked, upload, ProtectedPaths(home) if asked.guest else None)
+        files = _choose_files(asked, upload, protected)
         queue = asked.typed.apply_to(asked.queue)
         script = compile_script(asked.text, offer, asked.filename)
         job = named_job(script, asked.job or None)

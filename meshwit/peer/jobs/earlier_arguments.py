@@ -21,7 +21,6 @@ from meshwit.lang.types import ScriptType
 from meshwit.lang.value_files import find_blobs
 from meshwit.lang.value_text import short_text
 from meshwit.model.display_text import count_text
-from meshwit.model.job_options import limited_guest
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_views import EarlierValue
 from meshwit.peer.engine import JobEngine
@@ -48,14 +47,12 @@ class EarlierArguments:
         self._engine = engine
         self.ask_others: Callable[[str], Awaitable[tuple[JobSpec, Sequence[Buffer]]]] | None = None
 
-    async def read(self, job: str, guest: str = "") -> dict[str, Any]:
-        """The values that are still available, with their files, by name. A guest gets only those of its own jobs."""
+    async def read(self, job: str) -> dict[str, Any]:
+        """The values that are still available, with their files, by name."""
         engine = self._engine
         if (found := await self._find(job)) is None:
             return {}
         spec, buffers = found
-        if guest and (limited_guest(spec), spec.submitter) != (guest, engine.me):
-            return {}
         try:
             parameters = await asyncio.to_thread(self._list_parameters, spec.text, spec.filename, spec.name)
             arguments = await asyncio.to_thread(engine.codec.decode, spec.arguments.header, buffers)

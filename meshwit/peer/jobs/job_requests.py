@@ -34,6 +34,7 @@ from meshwit.model.job_options import JobTicket, limited_guest
 from meshwit.model.job_variables import CallerEnvironment
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobRun, JobView, OutdatedPeerError, PeerError, Submission
+from meshwit.peer.control.browser.link_files import ProtectedPaths
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import JobOutline, outline_of
 from meshwit.peer.control.job_views import CheckedScript, EarlierValue, ResultView, TypedJob, TypedScript
@@ -66,6 +67,7 @@ from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.transport.frames import Channel
 from meshwit.peer.transport.links import Link, Links
+from meshwit.plugins.packages import package_of
 from meshwit.requirements.resources import Resources
 
 EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
@@ -299,9 +301,12 @@ class JobRequests:
     async def typed(self, asked: TypedJob) -> Submission:
         """Build a submission from user-typed strings."""
         elsewhere = self.list_controllers(is_for_later=asked.queue.is_scheduled)
-        earlier = await self._earlier.read(asked.earlier, limited_guest(asked)) if asked.kept else {}
-        offer = self.engine.registry.offer
-        return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere, self.home)
+        earlier = await self._earlier.read(asked.earlier) if asked.kept else {}
+        offer, protected = self.engine.registry.offer, None
+        if asked.guest and (asked.folder or asked.files):
+            packages = *self.engine.settings.functions, *map(package_of, self.engine.registry.controllers)
+            protected = await asyncio.to_thread(ProtectedPaths, self.home, packages)
+        return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere, protected)
 
     async def describe_arguments(self, job: str, script: JobScript) -> list[EarlierValue]:
         """See `JobsApi.describe_arguments`."""

@@ -29,11 +29,16 @@ _DATE_MAX_S: Final = 2**33
 
 
 class AdmissionRecord(msgspec.Struct, frozen=True):
-    """How a device was admitted: with the token of this id, or without one."""
+    """How a device was admitted: with the token of this id, or without one.
+
+    Attributes:
+        introducer: the device of the same person that invited it, if any.
+    """
 
     device: PeerId
     token: str = ""
     token_expires_at: int = 0
+    introducer: str = ""
 
 
 class TokenRevocations:
@@ -43,12 +48,12 @@ class TokenRevocations:
         self._replica, self._policy = replica, policy
 
     def record(self, admitted: Admit, now: float) -> None:
-        """Note how this peer has admitted a device."""
-        token, device = admitted.token, admitted.certificate.id
-        record = AdmissionRecord(device, token.id, token.expires_at) if token else AdmissionRecord(device)
+        """Note how this peer has admitted a device, until any token that exists now has expired."""
+        token = (admitted.token.id, admitted.token.expires_at) if admitted.token else ("", 0)
+        record = AdmissionRecord(admitted.certificate.id, *token, introducer=admitted.host or "")
         payload = msgspec.msgpack.encode(record)
         with contextlib.suppress(ValueError):  # no room: a removal then says that the token is unknown
-            self._replica.publish(content_topic(KIND, payload), payload, now, valid_until(admitted.chain))
+            self._replica.publish(content_topic(KIND, payload), payload, now, now + _LIFETIME_MAX_S)
 
     def list_revoked(self) -> frozenset[str]:
         """The ids of the tokens that admit nobody any more."""
@@ -64,13 +69,21 @@ class TokenRevocations:
         unrecorded = set(expelled) - {each.device for each in records}
         if (until := max(map(self._bound_expiry, unrecorded), default=0)) > now:
             yield (
-                "an older release admitted them, so if they have a token, it is not revoked: "
+                "releases up to 0.1.3 keep no record of admissions, so if they have a token, it is not revoked: "
                 f"it admits them again until it expires, at the latest on {_format_date(until)}"
             )
 
     def _find(self, devices: Collection[PeerId]) -> list[AdmissionRecord]:
-        records = (payload_of(each, AdmissionRecord) for each in self._replica.records(KIND)) if devices else ()
-        return [each for each in records if each is not None and each.device in devices]
+        """The admissions of these devices, and of those that introduced them and have left, which nobody can expel."""
+        by_device: dict[str, list[AdmissionRecord]] = {}
+        for posted in self._replica.records(KIND) if devices else ():
+            if (record := payload_of(posted, AdmissionRecord)) is not None:
+                by_device.setdefault(record.device, []).append(record)
+        found = [record for device in devices for record in by_device.pop(device, ())]
+        for record in found:  # the list grows meanwhile
+            if (introducer := self._policy.devices.get(PeerId(record.introducer))) and introducer.has_left:
+                found += by_device.pop(record.introducer, ())
+        return found
 
     def _revokes_tokens(self, device: PeerId) -> bool:
         return device in self._policy.devices and self._policy.devices[device].revokes_tokens

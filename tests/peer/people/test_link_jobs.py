@@ -7,6 +7,7 @@ import base64
 import os
 import pickle
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -120,19 +121,42 @@ def test_a_full_link_uses_the_files_and_share_of_the_owner(in_lab, tmp_path):
     in_lab(test)
 
 
+@pytest.mark.long
+def test_a_run_of_a_repeating_job_has_the_files_that_it_wrote_in_an_upload(in_lab):
+    async def test(lab):
+        den = await founded(lab, "den", person="DEN", **OPTIONS)
+        phone, upload = await share(den, "phone", "all"), "a" * 32
+        assert (await asyncio.to_thread(phone, "PUT", f"/v1/uploads/{upload}?path=in.txt", b"abc"))[0] == 200
+        queue = {"at": time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(time.time() + 10)), "every": "day"}
+        job = await start(phone, 'Files.Copy("in.txt", "out.txt");', upload=upload, queue=queue)
+        [run] = (await view_when(den, job, lambda view: view.runs)).runs
+        await view_when(den, run, lambda view: view.state == "completed")
+        _, written = await asyncio.to_thread(phone, "GET", f"/v1/jobs/{run}/written")
+        assert [(file["path"], file["size"]) for file in written["files"]] == [("out.txt", 3)]
+
+    in_lab(test)
+
+
 def test_attack_a_full_link_reaches_keys_or_startup_files(in_lab, tmp_path, monkeypatch):
     monkeypatch.setenv("USERPROFILE", os.environ["HOME"])
     user = Path.home()
     for name in (".ssh", ".config/autostart", "photos/.thumbnails"):
         (user / name).mkdir(parents=True)
         (user / name / "a.txt").write_text(name)
-    takes_files = "Job:Main(BlobCollection:files) { }"
+    takes_files, linked = "Job:Main(BlobCollection:files) { }", []
+    (library := tmp_path / "project/studio_tools/inner").mkdir(parents=True)
+    monkeypatch.syspath_prepend(tmp_path / "project")
+    if os.name == "posix":
+        (user / "dotfiles/gnupg").mkdir(parents=True)
+        (user / ".gnupg").symlink_to("dotfiles/gnupg")
+        linked = [user / ".gnupg", user / "dotfiles/gnupg", user / "dotfiles"]
 
     async def test(lab):
-        den = await founded(lab, "den", person="DEN", **OPTIONS)
+        den = await founded(lab, "den", person="DEN", slots=1, functions=("studio_tools",))
         phone = await share(den, "phone", "all")
-        hidden = user / ".ssh", user / ".config/autostart", user / "photos/../.ssh"
-        for folder in (den.home / "peers/1", den.home.parent, user, *hidden, Path(user.anchor), Path(sys.prefix)):
+        settings = user / ".ssh", user / ".config/autostart", user / "photos/../.ssh", *linked
+        software = Path(sys.prefix), tmp_path / "project", library
+        for folder in (den.home / "peers/1", den.home.parent, user, Path(user.anchor), *settings, *software):
             for route in ("plan", "start"):
                 status, answer = await post(phone, route, text="Job:Main() { }", folder=str(folder))
                 assert status == 409 and "a shared link cannot use" in answer["error"]["message"], folder
@@ -143,6 +167,18 @@ def test_attack_a_full_link_reaches_keys_or_startup_files(in_lab, tmp_path, monk
             assert status == 409 and "a shared link cannot use" in answer["error"]["message"], files
         assert (await post(phone, "start", **request | {"parameters": {"files": ".thumbnails/a.txt"}}))[0] == 200
         assert await asyncio.to_thread((await client_of(den)).call, "start", str, request), "the owner may"
+
+    in_lab(test)
+
+
+def test_attack_a_link_keeps_the_values_of_an_earlier_link_of_its_name(in_lab):
+    async def test(lab):
+        den = await founded(lab, "den", person="DEN", **OPTIONS)
+        text, first = "Job:Main(String:secret) { }", await share(den, "Ann", "steer")
+        _, job = await post(first, "start", text=text, parameters={"secret": "a"})
+        assert (await post(first, "start", text=text, earlier=job, kept=["secret"]))[0] == 200
+        second = await share(den, "Ann", "steer")
+        assert (await post(second, "start", text=text, earlier=job, kept=["secret"]))[0] == 403
 
     in_lab(test)
 

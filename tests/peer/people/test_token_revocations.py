@@ -10,7 +10,11 @@ import pytest
 from meshwit.peer.control.peer_options import UpError
 from meshwit.peer.people.mesh_policy import DEVICE, DeviceRecord
 from meshwit.peer.trust.profile_store import Home
-from tests.peer.people.studio import OPTIONS, roles_at, studio
+from tests.peer.people.studio import OPTIONS, roles_at, second_device, studio
+
+
+def count_admissions(device) -> int:
+    return len(list(device.peer.parts.bulletin.replica.records("admission")))
 
 
 async def join(lab, den, name: str, token: str):
@@ -26,9 +30,7 @@ def test_attack_a_removed_person_returns_with_the_token(in_lab, way):
         token, unused = [(await den.peer.invite("token", 24.0, role="member")).text for _ in range(2)]
         ann, bob = [await join(lab, other_admin, name, token) for name in ("ann", "bob")]
         remover = other_admin.peer
-        await lab.until(
-            lambda: len(list(remover.parts.bulletin.replica.records("admission"))) == 3, "it has the records"
-        )
+        await lab.until(lambda: count_admissions(other_admin) == 3, "it has the records")
         said = await (remover.expel("bob") if way == "expel" else remover.parts.people.remove("BOB"))
         assert "token with which they joined is revoked" in said and "still works" not in said
         await bob.ended()
@@ -42,6 +44,25 @@ def test_attack_a_removed_person_returns_with_the_token(in_lab, way):
             await bob.up(invite=token, **OPTIONS)
         await join(lab, den, "cleo", unused)
         assert "ANN" in roles_at(den) and "BOB" not in roles_at(den)
+
+    in_lab(test)
+
+
+def test_attack_a_removed_person_has_replaced_the_device_that_used_the_token(in_lab):
+    async def test(lab):
+        [den] = await studio(lab)
+        token = (await den.peer.invite("token", 24.0, role="member")).text
+        device = await join(lab, den, "bob", token)
+        for name in ("desk", "laptop"):
+            earlier, device = device, await second_device(lab, device, name)
+            left = earlier.id
+            await earlier.peer.leave()
+            await earlier.ended()
+            await lab.until(lambda left=left: den.peer.parts.policy.devices[left].has_left, "it has left")
+        await lab.until(lambda: count_admissions(den) == 3, "it has the records")
+        await den.peer.parts.people.remove("BOB")
+        with pytest.raises(UpError, match="invite was revoked"):
+            await lab.device("again").up(invite=token, **OPTIONS)
 
     in_lab(test)
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import sys
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import meshwit
+from platformdirs import user_config_path
+
 from meshwit.lang.parameter_parsing import FileFinder
 from meshwit.system import SYSTEM
 from meshwit.system.home import find_homes
@@ -20,35 +23,36 @@ _Identity = tuple[int, int]
 
 
 class ProtectedPaths:
-    """The paths that no link may name. They are compared by identity, since some systems ignore letter case.
+    """The paths that no link may name. They are compared by identity, since some systems ignore letter case. Blocks.
 
     Args:
         home: meshwit's home, as the peer uses it.
+        packages: those whose code a job can call, wherever they are installed.
     """
 
-    def __init__(self, home: Path | None) -> None:
+    def __init__(self, home: Path | None, packages: Iterable[str]) -> None:
         self._identify = cache(_identify)
         self._kinds = PathKinds(b"/", find_roots(os.environ))
-        self._user = Path.home().resolve()
-        software = Path(meshwit.__file__).parent, Path(sys.prefix), Path(sys.base_prefix)
-        of_meshwit = *find_homes(), *([home] if home else []), SYSTEM.cache_folder(), *software
-        folders = [each.resolve() for each in (*of_meshwit, *(self._user / name for name in _SETTINGS_IN_HOME))]
-        self._protected = {*map(self._identify, folders)} - {None}
-        self._above = {self._identify(each) for folder in folders for each in folder.parents} - {None}
+        user = Path.home()
+        of_meshwit = *find_homes(), *([home] if home else []), SYSTEM.cache_folder()
+        software = Path(sys.prefix), Path(sys.base_prefix), *_locate_packages({"meshwit", *packages})
+        # Settings are often links into a repository.
+        settings = *user.glob(".*"), *(user / name for name in _SETTINGS_IN_HOME), user_config_path()
+        protected = [Path(os.path.realpath(each)) for each in (*of_meshwit, *software, *settings)]
+        searched = [Path(os.path.realpath(each)) for each in sys.path]  # a new module there would hide another
+        above = {*searched, *(parent for each in (*protected, *searched) for parent in each.parents)}
+        self._protected = {*map(self._identify, protected)} - {None}
+        self._above = {*map(self._identify, above)} - {None}
 
     def check(self, path: Path) -> None:
         """Raise ValueError if a file or folder is protected, lies in a protected folder, or contains one."""
         real = Path(os.path.realpath(path))
         if (
             self._identify(real) in self._above
-            or any(map(self._is_protected, (real, *real.parents)))
+            or any(self._identify(each) in self._protected for each in (real, *real.parents, *path.parents))
             or self._kinds.classify(os.fsencode(real.as_posix())) in (PathKind.SOFTWARE, PathKind.DEVICE)
         ):
             raise ValueError(f"a shared link cannot use {path}, which holds or belongs to keys, settings or software")
-
-    def _is_protected(self, path: Path) -> bool:
-        is_hidden_in_home = path.name.startswith(".") and self._identify(path.parent) == self._identify(self._user)
-        return is_hidden_in_home or self._identify(path) in self._protected
 
 
 class UnprotectedFiles(NamedTuple):
@@ -67,6 +71,13 @@ class UnprotectedFiles(NamedTuple):
         for path in found:
             self.protected.check(path)
         return found
+
+
+def _locate_packages(names: Iterable[str]) -> Iterator[Path]:
+    """The folders of packages, or the files of single modules. Nothing is imported."""
+    for name in names:
+        if spec := importlib.util.find_spec(name.partition(".")[0]):
+            yield from map(Path, spec.submodule_search_locations or filter(None, [spec.origin]))
 
 
 def _identify(path: Path) -> _Identity | None:

@@ -18,6 +18,8 @@ def _assign_to_link(visitor: Visitor, asked: Any) -> Any:
 
 
 def _assign_script(visitor: Visitor, asked: TypedJob) -> TypedJob:
+    if asked.earlier and (refusal := SUBMITTING.refusal(visitor, {"job": asked.earlier})):
+        raise RequestRefused(403, refusal)
     assigned: TypedJob = _assign_to_link(visitor, asked)
     return replace(assigned, folder="", files=False) if visitor.is_guest else assigned
 

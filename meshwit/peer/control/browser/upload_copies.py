@@ -72,7 +72,7 @@ class UploadCopies:
         """The parameter values of a job and its folder, for running it again."""
         script = await job_script(self._jobs, job)
         values = await self._jobs.describe_arguments(job, script)
-        if (found := await asyncio.to_thread(self.find, job)) is None:
+        if (found := await self.find_for_run(job)) is None:
             is_copy = is_upload_copy(script.folder)
             return EarlierInputs(values, "" if is_copy else script.folder, is_upload_lost=is_copy)
         is_stored = upload_folder(found[1].upload, found[1].link).is_dir()
@@ -96,6 +96,13 @@ class UploadCopies:
                 f"the job {run.id} has started, but its folder cannot be recorded: {reason}", hint
             ) from None
         return run.id
+
+    async def find_for_run(self, job: str) -> tuple[Path, CopyRecord] | None:
+        """As `find`, also for a run of a repeating job. All its runs work in the folder of that job."""
+        if found := await asyncio.to_thread(self.find, job):
+            return found
+        schedule = next((view.id for view in await self._jobs.jobs() if job in view.runs), None)
+        return None if schedule is None else await asyncio.to_thread(self.find, schedule)
 
     def find(self, job: str) -> tuple[Path, CopyRecord] | None:
         """A job's working folder and its record; None unless it was started here with an upload. Blocks."""

@@ -31,7 +31,7 @@ def written_routes(copies: UploadCopies, access: Access) -> list[BaseRoute]:
     """The routes that list and download them."""
 
     async def find(job: str) -> tuple[Path, dict[str, int]] | None:
-        found = await asyncio.to_thread(copies.find, job)
+        found = await copies.find_for_run(job)
         return None if found is None else (found[0], await asyncio.to_thread(list_written, *found))
 
     async def written(job: str) -> WrittenFiles:
