@@ -31,6 +31,10 @@ class Author(NamedTuple):
         """The middle part of the names of its versions of files that it may not replace."""
         return f"conflict-{self.job[:6]}".rstrip("-")
 
+    def is_conflict(self, name: str) -> bool:
+        """Whether a file's name is one that `name_conflict` gives."""
+        return bool(self.job) and f".{self.conflict_label}" in name
+
     def name_conflict(self, path: Path) -> Path:
         """Return `NAME.conflict-JOB.EXT`. A job that writes a file again gets the same name."""
         return path.with_name(f"{path.stem}.{self.conflict_label}{path.suffix}")

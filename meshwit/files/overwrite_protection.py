@@ -45,12 +45,12 @@ class RunStart(NamedTuple):
     Attributes:
         script: names its file, job and arguments; empty if they cannot be told from others.
         at_ms: counts from 1970.
-        reads_files: it may read back what it writes, so its files must have the names that it gives them.
+        updates_files: see `may_update_files`.
     """
 
     script: str
     at_ms: int
-    reads_files: bool = True
+    updates_files: bool = True
 
 
 class FileStore:

@@ -4,7 +4,17 @@ import { devicesView } from './devices.js';
 import { draw, h } from './elements.js';
 import { jobView } from './job.js';
 import { jobsView } from './jobs.js';
-import { authenticate, callApi, follow, forgetTickets, hasAccessLevel, lostSince, noteAnswer, poll } from './peer.js';
+import {
+  authenticate,
+  callApi,
+  follow,
+  forgetTickets,
+  hasAccessLevel,
+  isOwner,
+  lostSince,
+  noteAnswer,
+  poll,
+} from './peer.js';
 import { peopleView } from './people.js';
 import { queueView } from './queue.js';
 import { startView } from './start.js';
@@ -82,7 +92,9 @@ const disconnectedPage = () =>
     null,
     h('h1', null, 'Dashboard disconnected'),
     h('p', null, shared.isClosed),
-    h('p', null, 'Open it from a terminal on this device: ', h('code', null, 'meshwit dashboard')),
+    !isOwner()
+      ? h('p', null, 'Ask whoever gave you this link for a new one.')
+      : h('p', null, 'Open it from a terminal on this device: ', h('code', null, 'meshwit dashboard')),
   );
 
 function disconnect(reason) {

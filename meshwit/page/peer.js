@@ -24,10 +24,13 @@ export class ApiError extends Error {
   }
 }
 
+let givenCode = '';
+
 /** Exchanges the code in the URL for a token; false if there is neither. Throws ApiError for a used code. */
 export async function authenticate() {
   const code = new URLSearchParams(location.hash.slice(1)).get('code');
   if (code) {
+    givenCode = code;
     history.replaceState(null, '', '#/jobs');
     sessionStorage.removeItem(TOKEN);
     const token = await request('token', { code });
@@ -43,7 +46,7 @@ export async function authenticate() {
 export const hasAccessLevel = (level) => (sessionStorage.getItem(TOKEN) ?? '').startsWith(`${level}-`);
 
 /** True if the device's owner opened the page, rather than someone with a shared link. */
-export const isOwner = () => !/^(look|steer|all)-/.test(sessionStorage.getItem(TOKEN) ?? '');
+export const isOwner = () => !/^(look|steer|all)-/.test(sessionStorage.getItem(TOKEN) ?? givenCode);
 
 /** Calls the control API, with POST if there is a body. Throws ApiError, or TypeError if the peer is unreachable. */
 export const callApi = (name, body) => request(API + name, body);

@@ -98,7 +98,7 @@ export function peopleView(redraw) {
         'div.heading',
         { key: 'heading' },
         h('h1', null, 'People'),
-        h('a.steers', { href: '#/devices' }, 'Invite someone'),
+        isOwner() ? h('a', { href: '#/devices' }, 'Invite someone') : null,
       ),
       table(
         'People and roles',

@@ -45,7 +45,7 @@ from meshwit.peer.jobs.queue.work_monitor import WorkMonitor
 from meshwit.peer.jobs.uploaded_scenes import upload_routes
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
-from meshwit.peer.mesh.lan.interfaces import local_networks
+from meshwit.peer.mesh.lan.interfaces import local_networks, prefer_lan
 from meshwit.peer.mesh.local_record import OwnMember
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
@@ -271,6 +271,7 @@ async def running_parts(
             usage=monitor.usage,
         )
         await control.start()
+        control.shared_page.choose_host = prefer_lan
         stack.push_async_callback(control.close)
         stack.push_async_callback(trainings.close)
         parts.spawn(deliveries.run())

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.files.access_log import FileAccess
+from meshwit.files.file_authors import Author
 from meshwit.files.overwrite_protection import RunStart
 from meshwit.files.received_files import (
     STAND_IN_ROOT,
@@ -191,7 +192,22 @@ class Context:
         except (OSError, ValueError):
             return None
         may_be_unsent = self.stand_in is not None and not found.st_size
+        is_recent = self.start is not None and 1000 * max(found.st_mtime, found.st_ctime) >= self.start.at_ms
+        if is_recent and self.find_own_version(Path(name)):
+            return None
         return (name, found.st_size) if stat.S_ISREG(found.st_mode) and not may_be_unsent else None
+
+    @property
+    def author(self) -> Author | None:
+        """This run of the job as a writer of files; None unless this device leads it."""
+        return Author(self.job, self.start.at_ms) if self.start else None
+
+    def find_own_version(self, file: Path) -> Path | None:
+        """The job's version of a file that it could not replace. For the rest of the job, the path means that one."""
+        if not (self.job and (author := self.author)) or file in self.roots:
+            return None
+        other = author.name_conflict(file)
+        return other if os.path.isfile(other) and not os.path.islink(other) else None
 
     def resolve(self, path: str) -> Path:
         """The absolute path, if it is inside an allowed root after resolving links. Otherwise raises
@@ -207,7 +223,7 @@ class Context:
         full = Path(real)
         self.require_sent(full, with_contents=True)
         if real.startswith(self._first) or any(full.is_relative_to(root) for root in self.roots):
-            return full
+            return self.find_own_version(full) or full
         allowed = ", ".join(str(root) for root in self.roots)
         reason = f"{full} is outside the folders that this device allows: {allowed}"
         raise PermissionError(f"{reason}; `--root FOLDER` allows another")

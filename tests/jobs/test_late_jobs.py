@@ -156,3 +156,26 @@ def test_a_repeating_job_updates_its_file(mesh):
     script.release()
     script.shell('meshwit run job.wit --n 3; meshwit run job.wit --n 40 --every day --at "$(date -d +9sec "+%F %T")"')
     wait_for(lambda: script.read_files() == {"total.bin": b"n=40"}, "the result of its run", *mesh.devices)
+
+
+def test_a_late_script_keeps_newer_files_and_reads_its_own_back(mesh):
+    script = GatedScript(
+        mesh,
+        """Grid.ForEach(p in Files.Glob("in/*")) => Files.WriteText("out/" + Files.Name(p), Files.ReadText(p) + n);
+        StringCollection:parts = Grid.ForEach(each in Files.Glob("out/*")) => Files.ReadText(each);
+        Files.WriteText("seen-" + n, "" + parts.Count + parts[0] + parts[1] + Files.ReadText("out/a"));""",
+    )
+    script.shell("mkdir in && printf a > in/a && printf b > in/b")
+    job = script.detach()
+    script.shell("meshwit run --here job.wit --n 3")
+    script.release()
+    mesh.wait_for_state(job, "completed")
+    mesh.wait_for_delivery(job)
+    assert script.read_files() == {
+        **dict.fromkeys(("in", "out")),
+        **{f"in/{name}": name.encode() for name in "ab"},
+        **{f"out/{name}": f"{name}3".encode() for name in "ab"},
+        **{f"out/{name}.conflict-{job[:6]}": f"{name}40".encode() for name in "ab"},
+        "seen-3": b"2a3b3a3",
+        "seen-40": b"2a40b40a40",
+    }

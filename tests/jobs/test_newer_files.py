@@ -13,7 +13,7 @@ from meshwit.client.jobs.results import collect, notes
 from meshwit.client.session import compile as compile_script
 from meshwit.files.file_authors import Author
 from meshwit.files.overwrite_protection import RunStart
-from meshwit.lang.check.job_analysis import may_read_files
+from meshwit.lang.check.job_analysis import may_update_files
 from meshwit.lang.compiled_script import Block, CheckedJob
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.delivery.file_notes import SHOWN_MAX, NoteTopic, read_notes, store_notes, summarize_notes
@@ -49,8 +49,8 @@ def write_total(job, name, began, content):
     return "\n".join(notes(results))
 
 
-def write_text(job, name, began, content, *, reads_files=False):
-    context = Context(job.store, [job.home], job.base, start=RunStart("", int(1000 * began), reads_files))
+def write_text(job, name, began, content, *, updates_files=False):
+    context = Context(job.store, [job.home], job.base, start=RunStart("", int(1000 * began), updates_files))
     context.job = name
     return save(context, "total.txt", content)
 
@@ -122,12 +122,12 @@ def test_undo_is_complete_if_a_newer_result_has_replaced_a_new_file(job, has_rep
     assert bool(report.missing) == has_replaced and (job.home / "total.bin").read_bytes() == b"newer"
 
 
-@pytest.mark.parametrize("reads_files", [False, True])
-def test_a_late_write_yields_unless_its_script_may_read_it_back(job, capsys, reads_files):
+@pytest.mark.parametrize("updates_files", [False, True])
+def test_a_late_write_yields_unless_its_script_updates_files(job, capsys, updates_files):
     write_text(job, "newer", NEWER, b"newer")
-    path = write_text(job, "late", OLDER, b"late", reads_files=reads_files)
+    path = write_text(job, "late", OLDER, b"late", updates_files=updates_files)
     assert read_all(job.home) == {"total.txt": b"newer"} | {path: b"late"}
-    assert (path == "total.txt") == reads_files and "a later job" in capsys.readouterr().out
+    assert (path == "total.txt") == updates_files and "a later job" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("seconds_ago", [5, 500])
@@ -146,12 +146,15 @@ def test_a_write_yields_to_what_a_command_has_written_since_the_job_began(job, s
     [
         ('Files.Write("a", Blob("x"));', False),
         ('Files.WriteText("a", Files.ReadText("a"));', True),
-        ('Trace(Files.Glob("*"));', True),
+        ('Files.WriteText("b", Files.ReadText("a")); Trace(Files.Glob("*"));', False),
+        ('Grid.ForEach(p in Files.Glob("*")) => Files.Write(p, Files.Read(p));', True),
+        ('Grid.ForEach(p in Files.Glob("*")) => Files.Write("out/" + p, Files.Read(p));', False),
+        ('Files.Move("a", "b");', True),
         ('Program.Run("cat a");', True),
     ],
 )
-def test_scripts_that_may_read_files(statement, reads):
-    assert may_read_files(compile_script(f"Job:Main() {{ {statement} }}"), "Main") == reads
+def test_scripts_that_may_update_files(statement, reads):
+    assert may_update_files(compile_script(f"Job:Main() {{ {statement} }}"), "Main") == reads
 
 
 def test_a_newer_job_that_wrote_the_sent_content_again_keeps_its_file(job):

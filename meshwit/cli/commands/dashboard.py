@@ -91,10 +91,15 @@ def _manage_shares(client: ControlClient, share: str, may: str, unshare: str, *,
     """Create, revoke or list shared links."""
     if unshare:
         client.unshare_page(unshare)
+        console.say(f"the link of {sanitize(unshare)} is revoked, and any unfinished jobs of it are cancelled")
     if share:
         if may not in _ACCESS_LEVELS:
             raise CommandError(f"--may is one of view, submit, all, not {may}")
+        earlier = next((each.may for each in client.page_shares() if each.name == share), None)
         link = client.share_page(share, _ACCESS_LEVELS[may])
+        if earlier is not None:
+            jobs = "" if earlier == link.may else ", and any unfinished jobs of it are cancelled"
+            console.say(f"the earlier link of {sanitize(share)} is revoked{jobs}")
         if as_json:
             console.show(msgspec.json.encode(link).decode())
             return

@@ -24,10 +24,31 @@ def names_used(script: ir.CompiledScript, job: str) -> set[str]:
     return set(_find_used(script, job)[1])
 
 
-def may_read_files(script: ir.CompiledScript, job: str) -> bool:
-    """Whether a job can learn anything from its folder. `deferrable` activities only write, and `Blob` uses no file."""
-    used = (script.offer.activities.get(name) for name in names_used(script, job) - {"Blob"})
-    return any(activity and activity.local and not activity.deferrable for activity in used)
+def may_update_files(script: ir.CompiledScript, job: str) -> bool:
+    """Whether a job may build on what is in the files that it writes, so that it must write them in place.
+
+    That holds if it reads a path that it spells like one that it writes. It also holds if it uses its folder in a way
+    that meshwit cannot direct to another file, as programs do.
+    """
+    read, written = set(), set()
+    for node in nodes_of(script, job):
+        if not (isinstance(node, ir.Invoke) and (activity := node.activity).local) or activity.name == "Blob":
+            continue
+        if activity.deferrable:
+            written.add(_spell_argument(node, activity.writes))
+        elif activity.effect or not (activity.reads or activity.name.startswith("Files.")):
+            return True
+        elif activity.reads:
+            read.add(_spell_argument(node, activity.reads))
+    return not read.isdisjoint(written)
+
+
+def _spell_argument(call: ir.Invoke, parameter: str) -> tuple[str, ...]:
+    """The constants and variables of an argument."""
+    names = (each.name for each in call.activity.forms[call.form].parameters)
+    argument = dict(zip(names, call.arguments, strict=False)).get(parameter)
+    leaves = (node for node in nodes_in(argument) if isinstance(node, ir.Constant | ir.Load))
+    return tuple(repr(node.value) if isinstance(node, ir.Constant) else node.name for node in leaves)
 
 
 def _find_used(script: ir.CompiledScript, job: str) -> tuple[list[str], set[str]]:

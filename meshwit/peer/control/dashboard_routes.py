@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Final, get_args
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -103,9 +103,11 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
     def exchange(code: str) -> str:
         """Exchange a one-time code for a dashboard token."""
         token = shared.exchange(code) or access.exchange(code)
+        if not token and code.partition("-")[0] in get_args(May):
+            raise PeerError("this link is no longer valid", "ask whoever gave it to you for a new one")
         if not token:
             hint = "open the page again: meshwit dashboard"
-            raise PeerError("this link was already used, is older than a minute, or was revoked", hint)
+            raise PeerError("this link was already used, or is older than a minute", hint)
         return token
 
     def tickets(addresses: list[str]) -> list[str]:

@@ -53,6 +53,7 @@ class SharedPage:
 
     Attributes:
         on_change: called when links have changed, with the name of the one that was revoked, if any.
+        choose_host: returns the address for new links, given that on the default route.
     """
 
     def __init__(self, folder: Path, tickets: Access, limits: ControlLimits) -> None:
@@ -64,6 +65,7 @@ class SharedPage:
         self._server: HttpServer | None = None
         self._turn = asyncio.Lock()
         self.on_change: Callable[[str], Awaitable[None]] | None = None
+        self.choose_host: Callable[[str], str] = lambda default: default
         self.exchange = self._access.exchange
 
     async def start(self, app: Starlette) -> None:
@@ -104,7 +106,7 @@ class SharedPage:
                 raise PeerError(f"the page cannot be shared: {reason.strerror or reason}") from None
         if self.on_change is not None:
             await self.on_change(name if has_other_rights else "")
-        host = self._limits.shared_host or own_address()
+        host = self._limits.shared_host or self.choose_host(own_address())
         address = f"https://{host}:{self._shares.port}{PAGE}#code={key}"
         return SharedLink(address, mark, may, segno.make(address, error="l").svg_data_uri(scale=5) if picture else "")
 

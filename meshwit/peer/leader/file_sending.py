@@ -72,9 +72,11 @@ class TaskFolder:
     ) -> None:
         """Set the job's folders, its `RunStart`, its id and its title; with a `setup`, its changes are logged."""
         place = self._blobs, roots, Path(tempfile.gettempdir())
-        self._reading = Context(*place)
-        self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.access_log.append)
-        self._writing.job, self.is_stand_in = job, self._writing.stand_in is not None
+        run = RunStart(*start) if start else None
+        self._reading = Context(*place, start=run)
+        self._writing = Context(*place, start=run, ledger=self.access_log.append)
+        self._reading.job = self._writing.job = job
+        self.is_stand_in = self._writing.stand_in is not None
         self._writing.title, self._writing.is_effect = title, True
         self.set_logging(setup, ())
 

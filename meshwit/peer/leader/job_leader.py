@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from meshwit import events
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.argument_formatting import format_all_arguments, format_arguments
-from meshwit.lang.check.job_analysis import may_read_files
+from meshwit.lang.check.job_analysis import may_update_files
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
@@ -115,7 +115,7 @@ class JobLeader(Leader):
         self.script = compiled
         self.parameters = format_arguments(compiled.jobs[job].parameters, arguments)
         self.all_arguments = format_all_arguments(arguments)
-        self.reads_files = may_read_files(compiled, job)
+        self.updates_files = may_update_files(compiled, job)
         self.timeline = Timeline()
         self.ledger = TimeLedger(peer)
         self.questions: list[Question] = []

@@ -129,7 +129,7 @@ class RunningJob:
         file, arguments = Path(*self.roots[:1], self.leader.script.filename), self.leader.all_arguments
         is_named = file.suffix.lower() == ".wit" and arguments is not None
         script = ascii((str(file), self.name, arguments)) if is_named else ""
-        return RunStart(script, int(1000 * self.started), self.leader.reads_files)
+        return RunStart(script, int(1000 * self.started), self.leader.updates_files)
 
     @property
     def label(self) -> str:

@@ -184,7 +184,7 @@ class WorkerMessenger:
             plain_results=effect.plain_results,
             failed_before=effect.path in job.failed_before,
             start=(start.script, start.at_ms) if start else None,
-            reads_files=start is None or start.reads_files,
+            updates_files=start is None or start.updates_files,
             ticket=job.ticket,
             title=job.label if own else "",
             heartbeat_s=effect.heartbeat_s,

@@ -123,7 +123,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """The title or name under which `meshwit undo` lists the job; only for a peer's own jobs."""
     builds: dict[str, str] = {}
     """The builds of the `software`."""
-    reads_files: bool = True
+    updates_files: bool = True
     """The last field of the `start`."""
 
     @property

@@ -169,7 +169,9 @@ class StepAdmission:
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
         if is_sandboxed:
             fields.update(pickles=True, functions=None)
-        if Permission.USE_LOCAL_FILES in granted and any(call.runs_program or call.effect for call in called):
+        if Permission.USE_LOCAL_FILES in granted and any(
+            call.runs_program or call.effect or call.local for call in called
+        ):
             fields["job"], fields["title"] = opened.job, opened.title
         if opened.plain_results:
             fields["plain_results"] = True
@@ -240,7 +242,7 @@ class StepAdmission:
             "pickles": any_function or Permission.SEND_PICKLES in of_members,
             "own": Permission.RUN_ANY_CODE in granted,
             "for_program": opened.any_function,
-            "start": (*opened.start, opened.reads_files) if has_files and opened.start else None,
+            "start": (*opened.start, opened.updates_files) if has_files and opened.start else None,
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
@@ -272,7 +274,10 @@ class StepAdmission:
                 raise StepRefusedError(f"{name} needs something that is not installed: {activity.missing}")
             signature = activity.forms[form]
             is_tied = activity.local and not (is_wrapped and activity.takes_sent_files)
-            if (signature.control and not jobs) or (is_tied and Permission.USE_LOCAL_FILES not in granted):
+            lacks_files = is_tied and Permission.USE_LOCAL_FILES not in granted
+            if lacks_files and of_link:
+                raise StepRefusedError(f"{name} needs a folder, and a guest has none: upload files for a parameter")
+            if (signature.control and not jobs) or lacks_files:
                 raise StepRefusedError(f"{name} runs only on the device that leads the job")
             controllers[owners[activity.name]] = None
             types |= {*(parameter.type for parameter in signature.parameters), signature.returns or "Object"}

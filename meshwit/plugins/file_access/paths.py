@@ -13,7 +13,7 @@ from typing import BinaryIO, TypeAlias
 from meshwit.blob import Blob
 from meshwit.files.access_log import FileAccess
 from meshwit.files.atomic_write import open_atomically
-from meshwit.files.file_authors import Author, FileAuthors
+from meshwit.files.file_authors import FileAuthors
 from meshwit.files.media_types import media_type_of
 from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, has_content, name_aside, name_original
 from meshwit.files.received_files import sent_content
@@ -138,22 +138,24 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     An image or video edited since a script wrote it is renamed first. Text files and tables are not: scripts update
     these, and a second copy in a folder would be counted twice.
 
-    A version that the job has not seen stays, and the content is saved beside it. But a script that reads files may
-    have updated that version, or may read its own back. It yields only images and videos, to later runs of itself.
+    A version that the job has not seen stays, and the content is saved beside it. But a script that updates files may
+    have built on that version. It yields only images and videos, to later runs of itself.
     """
     file, start = resolve_inside(context, path), context.start
+    if (author := context.author) and author.is_conflict(file.name):
+        return _write(context, path, content)
     store, authors, checksum = FileStore(), FileAuthors(), checksum_of(content)
     replaced = store.classify(file, checksum, start)
-    author = Author(context.job, start.at_ms) if start else None
     is_newer = author is not None and (replaced is Replaced.LATER or authors.is_newer(file, author))
-    # The programs and moves of a script that reads files leave no record, so its own changes would count as unseen.
-    if start and author and (is_newer or (not start.reads_files and authors.is_unseen(file, author))):
+    # The programs and moves of a script that updates files leave no record, so its own changes would count as unseen.
+    may_be_unseen = start is not None and not start.updates_files and replaced in (Replaced.CHANGED, Replaced.UNKNOWN)
+    if start and author and (is_newer or (may_be_unseen and authors.is_unseen(file, author))):
         if replaced is Replaced.NOTHING and has_content(file, content):  # it must remain the newer job's file
             context.record(FileAccess.WRITE, file)
             return shown_path(context, file)
         later = "run of this script" if replaced is Replaced.LATER else "job"
         origin = f'"{path}" is the result of a later {later}' if is_newer else f'"{path}" changed after this job began'
-        if not start.reads_files or (replaced is Replaced.LATER and _is_image_or_video(file)):
+        if not start.updates_files or (replaced is Replaced.LATER and _is_image_or_video(file)):
             shown = _write(context, str(other := author.name_conflict(file)), content)
             warn("newer-result", f'{origin}, and stays; this job\'s version is saved as "{other.name}"')
             return shown

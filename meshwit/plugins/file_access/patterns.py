@@ -67,6 +67,8 @@ def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
             if len(found) >= FOUND_MAX:
                 raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
             found.add(written + path[prefix:].replace(os.sep, "/"))
+    if author := walk.context.author:  # the original path leads to the job's own version
+        found = {path for path in found if not author.is_conflict(path)}
     return sorted(found)
 
 
@@ -212,7 +214,7 @@ class _Walk:
     """
 
     def __init__(self, context: Context) -> None:
-        self._context = context
+        self.context = context
         self._looked_at = 0
         self.in_other_case: list[str] = []
         self.in_two_ways: list[str] = []
@@ -223,9 +225,9 @@ class _Walk:
         whole = Path(pattern)
         for parent in reversed(whole.parents):
             with suppress(OSError):
-                folder = self._context.resolve(str(parent))
+                folder = self.context.resolve(str(parent))
                 return parent.as_posix().rstrip("/") + "/", folder, whole.relative_to(parent).as_posix()
-        self._context.resolve(pattern)  # names the allowed folders
+        self.context.resolve(pattern)  # names the allowed folders
         raise ValueError(f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files')
 
     def matches(self, folder: Path, parts: list[str]) -> Iterator[str]:
@@ -250,7 +252,7 @@ class _Walk:
                 yield entry.path
 
     def _entries(self, folder: Path, part: str, *, is_last: bool = False) -> list[os.DirEntry[str]]:
-        self._context.require_sent(folder)
+        self.context.require_sent(folder)
         try:
             with os.scandir(folder) as listing:
                 entries = list(listing)
@@ -262,8 +264,8 @@ class _Walk:
             raise ValueError(f"the pattern examines more than {LOOKED_AT_MAX:,} names: make it narrower")
         choices = _expand_braces(compose_unicode(part))
         found = [entry for entry in entries if _is_text(entry.name) and _matches(entry.name, choices)]
-        for link in filter(os.DirEntry.is_symlink, found) if self._context.stand_in else ():
-            self._context.require_sent(os.path.realpath(link.path))  # it would pass for a broken link
+        for link in filter(os.DirEntry.is_symlink, found) if self.context.stand_in else ():
+            self.context.require_sent(os.path.realpath(link.path))  # it would pass for a broken link
         if "[" in part and len(found) > 1 and any(entry.name == part for entry in found):
             self.in_two_ways.append(part)
         if is_last and len(found) < len(entries):
@@ -287,7 +289,7 @@ class _Walk:
         if not entry.is_symlink():
             return True
         try:
-            self._context.resolve(entry.path)
+            self.context.resolve(entry.path)
         except OSError:
             self.passed["it links to a place outside of the allowed folders"].append(Path(entry.path))
             return False

@@ -16,6 +16,7 @@ from meshwit.peer.mesh.lan.interfaces import (
     inner_bridges,
     kind_of,
     networks,
+    prefer_lan,
     reachable_addresses,
     select_interfaces,
     usable_interfaces,
@@ -195,3 +196,14 @@ def test_each_of_many_interfaces_keeps_an_address():
     ]
     found = reachable_addresses([*real, Interface("wg0", InterfaceKind.VPN, ("100.64.0.1/24",), skipped="a VPN")])
     assert len(found) == 32 and {"100.64.0.1", *(f"10.1.{each}.1" for each in range(23))} <= set(found)
+
+
+def test_the_lan_is_preferred_to_a_vpn_that_has_the_default_route():
+    vpn, second = {"wg0": [Address("10.8.0.2", "255.255.255.0")]}, {"eth1": [Address("10.1.0.7", "255.255.255.0")]}
+
+    def choose(default: str, addresses: dict[str, list[Address]]) -> str:
+        return prefer_lan(default, select_interfaces(addresses, {name: Stats() for name in addresses}))
+
+    assert choose("10.8.0.2", vpn | {"eth0": LAN}) == "192.168.1.7"
+    assert choose("10.1.0.7", vpn | {"eth0": LAN} | second) == "10.1.0.7"
+    assert choose("10.8.0.2", vpn | {"lo": LOOPBACK}) == "10.8.0.2"

@@ -20,7 +20,7 @@ import msgspec
 from meshwit import events
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.argument_formatting import format_all_arguments, format_arguments
-from meshwit.lang.check.job_analysis import may_read_files
+from meshwit.lang.check.job_analysis import may_update_files
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.model.ids import PeerId
@@ -81,7 +81,7 @@ class LeaderProxy:
         self.script = ir.CompiledScript({}, [], script.text, script.filename, script.offer)
         self.parameters = format_arguments(script.jobs[job].parameters, arguments)
         self.all_arguments = format_all_arguments(arguments)
-        self.reads_files = may_read_files(script, job)
+        self.updates_files = may_update_files(script, job)
         self.timeline = Timeline()
         self.names: dict[PeerId, str] = {}
         self.questions: list[Question] = []

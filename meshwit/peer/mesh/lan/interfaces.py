@@ -222,6 +222,14 @@ def reachable_addresses(interfaces: Iterable[Interface]) -> list[str]:
     return [host for host in ranks if host in kept]
 
 
+def prefer_lan(host: str, interfaces: Iterable[Interface] | None = None) -> str:
+    """One of this device's addresses; but if it belongs to a VPN, which neighbours cannot reach, one on the LAN."""
+    found = list(current_interfaces() if interfaces is None else interfaces)
+    if not any(each.kind is InterfaceKind.VPN and each.skipped and host in each.hosts for each in found):
+        return host
+    return next((other for each in found if not each.skipped for other in each.hosts if ":" not in other), host)
+
+
 def networks(interfaces: Iterable[Interface]) -> list[IpNetwork]:
     """The networks of this device, loopback and VPNs included, link-local IPv6 excluded."""
     found = [_parse_interface(text) for each in interfaces for text in each.addresses if "%" not in text]
