@@ -227,7 +227,8 @@ def prefer_lan(host: str, interfaces: Iterable[Interface] | None = None) -> str:
     found = list(current_interfaces() if interfaces is None else interfaces)
     if not any(each.kind is InterfaceKind.VPN and each.skipped and host in each.hosts for each in found):
         return host
-    return next((other for each in found if not each.skipped for other in each.hosts if ":" not in other), host)
+    local = (each for each in found if not each.skipped and each.kind is not InterfaceKind.LOOPBACK)
+    return next((other for each in local for other in each.hosts if ":" not in other), host)
 
 
 def networks(interfaces: Iterable[Interface]) -> list[IpNetwork]:
