@@ -49,7 +49,7 @@ from meshwit.peer.mesh.lan.interfaces import local_networks, prefer_lan
 from meshwit.peer.mesh.local_record import OwnMember
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
-from meshwit.peer.mesh.membership.named_hosts import find_other_mesh
+from meshwit.peer.mesh.membership.named_hosts import check_named_hosts
 from meshwit.peer.mesh.membership.reply_exchange import plan_exchange
 from meshwit.peer.mesh.peer_records import ENDS_AT, MemberProfile, encode, sanitize
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
@@ -173,11 +173,7 @@ async def running_parts(
         if membership is not None:
             place = _known_place(membership, options, prompt)
             runtime_file.write(profile.folder, runtime_file.starting_record())
-            if error := await find_other_mesh(links, keeper, options.peers):
-                # An outdated host must not keep a member from the others, and an open mesh may still merge.
-                if not (book_file.book.peers or options.open):
-                    raise error
-                prompt.say(f"warning: {error.message}; {error.hint}")
+            await check_named_hosts(home, links, keeper, options)
         else:
             _check_port(options.port)  # before a mesh is founded or joined in vain
             search = MeshSearch(home, profile, options, prompt, links, name or host_name())

@@ -199,7 +199,7 @@ def test_member_with_an_outdated_host_is_warned_and_starts(tmp_path):
         second.stop()
         second.up("--peer", stranger.host.address)
         wait_until_all_know([first, second])
-        assert "meshwit leave" in second.read_log()
+        wait_to_read(second, "meshwit leave")
 
 
 @pytest.mark.long

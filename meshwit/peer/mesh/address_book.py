@@ -165,13 +165,14 @@ class AddressBook:
             self.version += 1
 
     def candidates(self, peer: PeerId, now: float) -> list[Address]:
-        """Addresses at which to dial a peer, the latest reached first.
+        """Addresses at which to dial a peer: those reached, the latest first, then the public ones, then the rest.
 
         Times after `now` come from a clock that was wrong, and count as never.
         """
         entry = self._peers.get(peer, PeerAddresses())
-        ranked = sorted(entry.addresses, key=lambda each: -each.at if each.at <= now else 0.0)
-        return list(dict.fromkeys([*(each.address for each in ranked), *entry.public]))
+        reached = sorted((each for each in entry.addresses if 0 < each.at <= now), key=lambda each: -each.at)
+        ranked = [*(each.address for each in reached), *entry.public, *(each.address for each in entry.addresses)]
+        return list(dict.fromkeys(ranked))
 
     def book(self, *, with_chains: bool = True) -> Book:
         """The content of the file."""

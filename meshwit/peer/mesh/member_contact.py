@@ -343,7 +343,7 @@ class MemberContact:
         self._remote_links.watch(link)
         self._store_path(link, self._remote_links.monitors.get(link.peer))
 
-    def _path_measured(self, link: Link, monitor: PathMonitor) -> None:
+    def _path_measured(self, link: Link, monitor: PathMonitor | None) -> None:
         self._store_path(link, monitor)
         self._listener.path_measured(link.peer)
 

@@ -27,7 +27,7 @@ SEEK_EVERY_S: Final = (2.0, 60.0)
 LOOK_EVERY_S: Final = 3.0
 """Interval at which the links are checked."""
 TRIES_MAX: Final = 8
-"""Dials at the same time; further ones wait for the next round."""
+"""Dials at the same time, besides those of the named hosts; further ones wait for the next round."""
 
 
 class Nearby(Protocol):
@@ -81,6 +81,7 @@ class MemberFinder:
         self._hosts: list[Address] = []
         self._reported: dict[Address, str] = {}
         """Why each user-specified address did not respond."""
+        self._hosts_in_progress: set[Address] = set()
         self._trying = 0
         self._dialled = 0
         """Dials of earlier rounds."""
@@ -99,7 +100,7 @@ class MemberFinder:
     @property
     def is_trying(self) -> bool:
         """True while a dial to a possible member is in progress."""
-        return self._trying > 0
+        return self._trying > 0 or bool(self._hosts_in_progress)
 
     def sighted(self, sighting: Sighting) -> None:
         """Handles a peer seen on the local network."""
@@ -113,22 +114,38 @@ class MemberFinder:
     async def _seek_for_ever(self) -> None:
         pause_s, longest_s = SEEK_EVERY_S
         due = self._loop.time()
+        if self._links.links:  # a sighting was faster, but the owner must still learn if a named host is outdated
+            self._dial_named()
         while True:
             now = self._loop.time()
             if self._links.links:
                 pause_s = SEEK_EVERY_S[0]
             elif now >= due:
+                self._dial_named()
                 self._dial_known()
                 due, pause_s = now + pause_s, min(2 * pause_s, longest_s)
             await (next_tick(LOOK_EVERY_S) if self._links.links else asyncio.sleep(min(pause_s, LOOK_EVERY_S)))
 
+    def _dial_named(self) -> None:
+        """Dials the hosts of `start`. They need no free place, because silent sightings may hold all of those."""
+        for address in self._hosts:
+            self._spawn(self._try_named(address))
+
+    async def _try_named(self, address: Address) -> None:
+        if address in self._hosts_in_progress:
+            return
+        self._hosts_in_progress.add(address)
+        try:
+            await self._try_host(address)
+        finally:
+            self._hosts_in_progress.remove(address)
+
     def _dial_known(self) -> None:
-        """Dials the members that are seen, then all known addresses. If those are too many, they take turns."""
-        for sighting in self._nearby.sightings:
-            if sighting.mesh_hash == self._mesh:
-                self._start_dial(partial(self._try, None, sighting.addresses))
+        """Dials the members that are seen and those in the address book. If they are too many, they take turns."""
+        seen = [each for each in self._nearby.sightings if each.mesh_hash == self._mesh]
         heard_last = sorted(self._book.peers, key=lambda peer: -self._book.peers[peer].heard_at)
-        dials = [partial(self._try_host, address) for address in dict.fromkeys((*self._hosts, *self._book.hosts))]
+        dials = [partial(self._try, None, each.addresses) for each in seen]
+        dials += [partial(self._try_host, address) for address in self._book.hosts if address not in self._hosts]
         dials += [partial(self._try, peer, addresses) for peer in heard_last if (addresses := self._addresses_of(peer))]
         first = self._dialled % len(dials) if len(dials) > TRIES_MAX else 0
         for dial in (*dials[first:], *dials[:first]):

@@ -310,6 +310,11 @@ class Link:
         """The id of the connection in use."""
         return self._current.id
 
+    @property
+    def is_switching(self) -> bool:
+        """True until a replaced connection is read to its end. Later messages wait for that."""
+        return self._retiring is not None
+
     def can_add(self, connection: Connection) -> bool:
         """True if a connection can become this link's second: it is an upgrade, or goes in the other direction."""
         return self.can_upgrade(connection) or (self._retiring is None and connection.outgoing != self.outgoing)

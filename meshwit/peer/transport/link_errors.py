@@ -24,6 +24,8 @@ DOUBLED: Final = "another device that runs now has the same identity"
 """The reason that a peer gives to both devices that hold one key."""
 CHECKING: Final = "its earlier connection may still be in use: it can come back in a moment"
 """The reason for a temporary refusal."""
+CANNOT_MOVE: Final = "its link cannot move to another connection at the moment"
+"""The reason to refuse a move that would lose messages, which is temporary too."""
 
 
 class LinkError(Exception):

@@ -435,7 +435,9 @@ class Links:
             nearby = connection.is_local = not connection.is_arranged and is_neighbour(host, self.networks())
             HandshakeRunner(
                 connection,
-                self._handshakes.server(self._accepts_joins(host), self._guard.refusal_reason, nearby=nearby),
+                self._handshakes.server(
+                    self._accepts_joins(host), self._guard.refusal_reason, self._can_move, nearby=nearby
+                ),
                 self._settings.handshake_s,
                 proved,
                 failed,
@@ -452,6 +454,11 @@ class Links:
             _LOG.debug("a connection was refused: %s", error)
 
         return self._connection(False, ready, leave)
+
+    def _can_move(self, peer: PeerId, connection_id: bytes) -> bool:
+        """False while the previous switch is incomplete here, although the client may have completed it."""
+        link = self._links.get(peer)
+        return link is not None and link.connection_id == connection_id and not link.is_switching
 
     def _establish(self, connection: Connection, done: Proved) -> Link:
         """The link of a proved connection: a new one, or the existing one."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ from meshwit.peer.mesh.address_book import (
     peer_address,
     resolve,
 )
+from meshwit.peer.transport.addresses import in_dialling_order
 
 DEN = peer_id(b"den")
 ATTIC = peer_id(b"attic")
@@ -207,3 +209,12 @@ def test_a_goodbye_counts_until_the_peer_is_reached_again():
     assert book.peers[DEN].left
     book.add_reached(DEN, NEAR, now=40)
     assert not book.peers[DEN].left
+
+
+def test_public_address_precedes_those_that_were_only_announced():
+    book, announced = AddressBook(), [(f"10.0.{each}.1", 7723) for each in range(ADDRESSES_MAX - 2)]
+    book.add_announced(DEN, [*announced, NEAR, SIX], now=10)
+    book.add_reached(DEN, SIX, now=11)
+    book.set_public(DEN, (FAR,))
+    dialled = in_dialling_order(book.candidates(DEN, 20), [ip_network("192.168.1.0/24")])
+    assert dialled == [NEAR, SIX, FAR, *announced]

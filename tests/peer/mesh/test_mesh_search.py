@@ -10,9 +10,11 @@ import msgspec
 import pytest
 
 from meshwit.peer.control.peer_options import UpError, UpOptions
+from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.membership import mesh_search
 from meshwit.peer.mesh.membership.mesh_search import MeshSearch, enter_open_mesh
 from meshwit.peer.trust.certificates import name_error
+from tests.patience import PATIENCE_S
 from tests.peer.mesh.small_peers import LinkedProfile, Owner, isolate_peers, run_in_mesh, until
 from tests.peer.mesh.test_admissions import AdmittingMember
 
@@ -36,6 +38,12 @@ class Newcomer:
 
     async def enter(self):
         return await self.search.enter()
+
+    def sight(self, door: AdmittingMember) -> None:
+        """Delivers the announcement of a member, as mDNS would."""
+        member = door.member
+        sighting = Sighting(mesh_hash(member.keeper.mesh), (member.address,), member.port, member.name)
+        self.search._discovery._on_sighting(sighting, "")
 
 
 def run_near_meshes(tmp_path, test, meshes: str = "ada") -> None:
@@ -249,6 +257,55 @@ def test_expelled_device_stops_retrying(tmp_path):
         assert "meshwit leave" in raised.value.hint
 
     run_near_meshes(tmp_path, test)
+
+
+@pytest.mark.parametrize("found", ["named", "together", "later"])
+def test_expulsion_from_one_mesh_leaves_the_others(tmp_path, found):
+    async def test(bob, former, door):
+        former.member.keeper.expel(bob.id, {})
+        newcomer = Newcomer(bob, *[former, door] * (found == "named"))
+        if found == "named":
+            searching = asyncio.create_task(newcomer.enter())
+        else:
+            newcomer.sight(former)
+            searching = asyncio.create_task(newcomer.search._request_admission())
+            if found == "later":
+                newcomer.search._browsed_at = time.monotonic() + PATIENCE_S
+                await until(lambda: newcomer.owner.said or searching.done())
+            newcomer.sight(door)
+        await until(lambda: (door.admissions.pending() and newcomer.owner.said) or searching.done())
+        assert "expelled" in newcomer.owner.said[0]
+        door.admissions.approve(bob.id)
+        assert (await searching).membership.mesh == door.member.keeper.mesh
+
+    run_near_meshes(tmp_path, test, "ada den")
+
+
+def test_expulsion_from_all_nearby_meshes_ends_the_search(tmp_path):
+    async def test(bob, *doors):
+        newcomer = Newcomer(bob)
+        for door in doors:
+            door.member.keeper.expel(bob.id, {})
+            newcomer.sight(door)
+        with pytest.raises(UpError, match="expelled"):
+            await newcomer.search._request_admission()
+
+    run_near_meshes(tmp_path, test, "ada den")
+
+
+def test_stopped_host_is_not_replaced_by_a_nearby_mesh_except_for_a_code(tmp_path):
+    async def test(bob, nearby, stopped):
+        newcomer = Newcomer(bob)
+        await newcomer.search._name_members([stopped.member.address])
+        await stopped.member.links.close()
+        newcomer.sight(nearby)
+        searching = asyncio.create_task(newcomer.search._request_admission())
+        await until(lambda: newcomer.owner.said or newcomer.owner.shown)
+        assert not nearby.events and str(stopped.member.port) in newcomer.owner.said[0]
+        newcomer.owner.typed.put_nowait(nearby.admissions.new_code()[0])
+        assert (await searching).membership.mesh == nearby.member.keeper.mesh
+
+    run_near_meshes(tmp_path, test, "ada den")
 
 
 def test_cancel_withdraws_request(tmp_path):

@@ -27,7 +27,7 @@ from meshwit.peer.mesh.membership.join_advice import explain_code_failure, expla
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
 from meshwit.peer.mesh.membership.member_probe import AnsweringPeer, Hint, HintSource, MemberProbe
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
-from meshwit.peer.mesh.membership.named_hosts import find_other_mesh
+from meshwit.peer.mesh.membership.named_hosts import check_named_hosts
 from meshwit.peer.mesh.membership.reply_exchange import ReplyExchange, plan_exchange
 from meshwit.peer.transport.addresses import Address, format_address
 from meshwit.peer.transport.join_stream import JoinStream
@@ -149,9 +149,7 @@ class MeshSearch:
             return await self._join_by_invite(options.invite)
         if not options.new:
             for membership in self._home.memberships()[:1] if options.peers else ():
-                keeper = MembershipKeeper(self._profile, membership)
-                if error := await find_other_mesh(self._links, keeper, options.peers):
-                    raise error
+                await check_named_hosts(self._home, self._links, MembershipKeeper(self._profile, membership), options)
             adopted = self._home.adopt(self._profile, time.time(), self._name)
             if adopted is not None:
                 return MeshPlace(adopted, (), f"joined {adopted.mesh_name}, the mesh of your other peer on this device")
@@ -239,18 +237,18 @@ class MeshSearch:
         if options.new:
             return self._create_mesh()
         await self._name_members(options.peers)
+        if options.peers and not self._named:
+            asked = ", ".join(format_address(each) for each in options.peers)
+            raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
         try:
             await self._discovery.start()
             self._browsed_at = 0.0 if self._discovery.deaf else time.monotonic() + BROWSE_S
             if not self._hints() and not self._discovery.deaf:
                 await self._wait_for_sighting(BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0))
-                if options.mine and not (self._hints() or options.peers):
+                if options.mine and not self._hints():
                     self._prompt.say(f"no mesh found yet: looking for your other device for {BROWSE_MINE_S:g} s more")
                     await self._wait_for_sighting(BROWSE_MINE_S)
             if not self._hints():
-                if options.peers:
-                    asked = ", ".join(format_address(each) for each in options.peers)
-                    raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
                 return self._create_mesh()
             return await self._request_admission()
         finally:
@@ -309,41 +307,65 @@ class MeshSearch:
             await asyncio.gather(waiting, typing, return_exceptions=True)
 
     async def _wait_for_approval(self) -> Joined:
-        """Waits in all meshes nearby at once, or in that of the hosts that the owner named."""
+        """Waits in all meshes nearby at once, or only at the hosts that the owner named.
+
+        Raises:
+            UpError: each of them refuses this device for good.
+        """
         if self._named:
-            return await self._ask_mesh("", *self._sources())
-        requests: dict[str, asyncio.Task[Joined]] = {}
+            ended = await self._ask_mesh("", *self._named_sources())
+            if isinstance(ended, JoinRefused):
+                raise UpError(ended.reason, ended.hint)
+            return ended
+        requests: dict[str, asyncio.Task[Joined | JoinRefused]] = {}
         try:
             while True:
                 self._sighted.clear()
                 for mesh in (each.mesh_hash for each in self._discovery.sightings):
                     if mesh not in requests and len(requests) < MESHES_MAX:
                         requests[mesh] = asyncio.create_task(self._ask_mesh(mesh, partial(self._seen, mesh)))
+                waiting = [each for each in requests.values() if not each.done()]
+                left_s = self._browsed_at - time.monotonic()
+                refusals: list[JoinRefused] = []
+                for ended in (each.result() for each in requests.values() if each.done()):
+                    if isinstance(ended, Joined):
+                        return ended
+                    refusals.append(ended)
+                if refusals and not waiting and left_s <= 0:
+                    raise UpError(refusals[0].reason, refusals[0].hint)
                 sighted = asyncio.create_task(self._sighted.wait())
                 try:
-                    await asyncio.wait((sighted, *requests.values()), return_when=asyncio.FIRST_COMPLETED)
+                    timeout_s = left_s if left_s > 0 else None
+                    await asyncio.wait((sighted, *waiting), timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 finally:
                     sighted.cancel()
-                for request in requests.values():
-                    if request.done():
-                        return request.result()
         finally:
             for request in requests.values():
                 request.cancel()
             await asyncio.gather(*requests.values(), return_exceptions=True)
 
-    async def _ask_mesh(self, mesh: str, *sources: HintSource) -> Joined:
-        """Asks the members in turn, and waits at the first that takes the request."""
+    async def _ask_mesh(self, mesh: str, *sources: HintSource) -> Joined | JoinRefused:
+        """Asks the members in turn, and waits at the first that takes the request. A returned refusal is final.
+
+        Args:
+            mesh: its hash; empty for named hosts, which may be in several meshes.
+        """
         while True:
+            refusal: JoinRefused | None = None
             async with self._probe(*sources) as probe:
                 async for member in probe:
-                    if joined := await self._ask_member(mesh, member):
-                        return joined
+                    if (ended := await self._ask_member(mesh, member)) is None:
+                        continue
+                    if mesh or isinstance(ended, Joined):
+                        return ended
+                    refusal = ended
+            if refusal is not None:
+                return refusal
             for unanswered in probe.unanswered():
                 self._say_once(explain_unanswered(*unanswered))
             await asyncio.sleep(ASK_AGAIN_S)
 
-    async def _ask_member(self, mesh: str, member: AnsweringPeer) -> Joined | None:
+    async def _ask_member(self, mesh: str, member: AnsweringPeer) -> Joined | JoinRefused | None:
         if time.monotonic() < self._not_before.get(member.id, 0.0):
             return None
         turn = ExitStack()
@@ -364,12 +386,10 @@ class MeshSearch:
             if isinstance(ended, Joined):
                 turn.pop_all()  # the search is over, so no other mesh gets a turn
                 return ended
-            if ended.why is RefusalKind.EXPELLED:
-                raise UpError(ended.reason, ended.hint)
             is_open = ended.why is RefusalKind.OPEN_MESH
             pause_s = ASK_OPEN_AGAIN_S if is_open else 0.0
             self._say_once(f"{ended.reason}; {ended.hint}" if is_open else ended.reason)
-            return None
+            return ended if ended.why is RefusalKind.EXPELLED else None
         finally:
             turn.close()
             self._not_before[member.id] = time.monotonic() + pause_s
@@ -377,7 +397,7 @@ class MeshSearch:
     async def _join_by_code(self, code: str) -> Joined | None:
         """Tries the code at every member, since only the one that shows it knows it."""
         refusals: list[tuple[Address, JoinRefused]] = []
-        async with self._probe(*self._sources()) as probe:
+        async with self._probe(*self._named_sources(), self._seen) as probe:
             while True:
                 async for _, address in probe:
                     ended = await self._join_through(address, code=code)
@@ -522,9 +542,9 @@ class MeshSearch:
     def _hints(self) -> list[Hint]:
         return [*self._named, *self._seen()]
 
-    def _sources(self) -> list[HintSource]:
-        """The hosts that the owner named, in their order, and then the local network."""
-        return [*(partial(tuple, [each]) for each in self._named), self._seen]
+    def _named_sources(self) -> list[HintSource]:
+        """The hosts that the owner named, in their order."""
+        return [partial(tuple, [each]) for each in self._named]
 
     def _probe(self, *sources: HintSource) -> MemberProbe:
         return MemberProbe(self._links, sources, self._places)

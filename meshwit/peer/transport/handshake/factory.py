@@ -54,7 +54,14 @@ class HandshakeFactory:
             replaces=replaces,
         )
 
-    def server(self, joins: bool, refuses: Callable[[PeerId, bytes], str], *, nearby: bool = True) -> ServerHandshake:
+    def server(
+        self,
+        joins: bool,
+        refuses: Callable[[PeerId, bytes], str],
+        can_move: Callable[[PeerId, bytes], bool],
+        *,
+        nearby: bool = True,
+    ) -> ServerHandshake:
         """Makes the side that was dialled; the arguments are those of `ServerHandshake`."""
         return ServerHandshake(
             authority=self._authority,
@@ -64,6 +71,7 @@ class HandshakeFactory:
             nonce=self._entropy(NONCE_BYTES),
             joins=joins,
             refuses=refuses,
+            can_move=can_move,
             nearby=nearby,
         )
 

@@ -44,7 +44,7 @@ from meshwit.peer.transport.handshake.messages import (
     Purpose,
     Refusal,
 )
-from meshwit.peer.transport.link_errors import CHECKING, ErrorKind
+from meshwit.peer.transport.link_errors import CANNOT_MOVE, CHECKING, ErrorKind
 from meshwit.peer.transport.peer_info import PeerInfo, about_of, proved_info
 
 CONNECTION_ID_BYTES: Final = 8
@@ -286,6 +286,7 @@ class ServerHandshake(_HandshakeSide):
         nearby: the client is on the local network. Others learn this peer's name only as members.
         joins: lets devices join through it.
         refuses: returns the reason to refuse a member, by its id and `PeerInfo.instance`; empty if there is none.
+        can_move: tells whether the link to a member can now leave the connection with that id.
     """
 
     def __init__(
@@ -299,10 +300,12 @@ class ServerHandshake(_HandshakeSide):
         joins: bool = False,
         nearby: bool = True,
         refuses: Callable[[PeerId, bytes], str] = lambda _peer, _instance: "",
+        can_move: Callable[[PeerId, bytes], bool] = lambda _peer, _connection: False,
         protocols: tuple[int, int] = (PROTOCOL_MIN, PROTOCOL),
     ) -> None:
         super().__init__(authority, verify, about, certificate, nonce, protocols, HandshakeState.AWAIT_HELLO)
         self._refuses = refuses
+        self._can_move = can_move
         self._joins = joins
         self._shown_name = about.name if nearby else ""
         self._hello: Hello | None = None
@@ -371,6 +374,8 @@ class ServerHandshake(_HandshakeSide):
             why = self._authority.admits(proof.chain, hello.key) or self._refuses(peer_id(hello.key), hello.instance)
             if why:
                 return self._refuse_non_member(why)
+            if proof.replaces and not self._can_move(peer_id(hello.key), proof.replaces):
+                return self._refuse("unreachable", CANNOT_MOVE)
         self.state = HandshakeState.PROVED
         chain = proof.chain if member else b""
         info = proved_info(hello.key, proof.about, hello.instance, self._protocol, chain)

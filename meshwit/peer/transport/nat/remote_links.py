@@ -11,13 +11,13 @@ from meshwit.peer.transport.nat.path_monitor import PING_EVERY_S, PathMonitor
 
 
 class RemoteLinks:
-    """Runs a `PathMonitor` for each link that is not local.
+    """Runs a `PathMonitor` for each link that is not local, or that still reads from the path which it has left.
 
     Args:
-        measured: called every `PING_EVERY_S` for each such link that is alive.
+        measured: called every `PING_EVERY_S` for each such link that is alive; with None once it is fully local.
     """
 
-    def __init__(self, measured: Callable[[Link, PathMonitor], None]) -> None:
+    def __init__(self, measured: Callable[[Link, PathMonitor | None], None]) -> None:
         self.monitors: dict[PeerId, PathMonitor] = {}
         self._measured = measured
         self._loop = asyncio.get_running_loop()
@@ -26,7 +26,7 @@ class RemoteLinks:
     def watch(self, link: Link) -> None:
         """Start over with a link that is new or has a new route."""
         self.unwatch(link.peer)
-        if link.route != "local":
+        if _needs_monitor(link):
             monitor = self.monitors[link.peer] = PathMonitor(self._loop.time())
             link.on_pong = lambda seconds, delivered: monitor.record_pong(seconds, delivered, self._loop.time())
             self._ping(link, monitor)
@@ -41,8 +41,15 @@ class RemoteLinks:
         link.ping()
 
     def _check(self, link: Link, monitor: PathMonitor) -> None:
-        if monitor.is_silent(link.stats.bytes_in, self._loop.time()):
+        if not _needs_monitor(link):
+            self.unwatch(link.peer)
+            self._measured(link, None)
+        elif monitor.is_silent(link.stats.bytes_in, self._loop.time()):
             link.close(f"nothing arrived for {monitor.patience_s:.0f} s", goodbye=False)
         else:
             self._measured(link, monitor)
             self._ping(link, monitor)
+
+
+def _needs_monitor(link: Link) -> bool:
+    return link.route != "local" or link.is_switching
