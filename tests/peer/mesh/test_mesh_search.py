@@ -293,6 +293,18 @@ def test_expulsion_from_all_nearby_meshes_ends_the_search(tmp_path):
     run_near_meshes(tmp_path, test, "ada den")
 
 
+def test_open_mesh_nearby_replaces_a_stopped_host_on_request(tmp_path):
+    async def test(bob, nearby, stopped):
+        newcomer = Newcomer(bob, open=True)
+        await newcomer.search._name_members([stopped.member.address])
+        await stopped.member.links.close()
+        opened(nearby)
+        newcomer.sight(nearby)
+        assert (await newcomer.search._request_admission()).membership.mesh == nearby.member.keeper.mesh
+
+    run_near_meshes(tmp_path, test, "ada den")
+
+
 def test_stopped_host_is_not_replaced_by_a_nearby_mesh_except_for_a_code(tmp_path):
     async def test(bob, nearby, stopped):
         newcomer = Newcomer(bob)

@@ -237,9 +237,10 @@ class MeshSearch:
         if options.new:
             return self._create_mesh()
         await self._name_members(options.peers)
-        if options.peers and not self._named:
-            asked = ", ".join(format_address(each) for each in options.peers)
-            raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
+        asked = ", ".join(map(format_address, options.peers))
+        no_answer = UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
+        if options.peers and not (self._named or options.open):
+            raise no_answer
         try:
             await self._discovery.start()
             self._browsed_at = 0.0 if self._discovery.deaf else time.monotonic() + BROWSE_S
@@ -249,6 +250,8 @@ class MeshSearch:
                     self._prompt.say(f"no mesh found yet: looking for your other device for {BROWSE_MINE_S:g} s more")
                     await self._wait_for_sighting(BROWSE_MINE_S)
             if not self._hints():
+                if options.peers:
+                    raise no_answer
                 return self._create_mesh()
             return await self._request_admission()
         finally:
@@ -313,7 +316,8 @@ class MeshSearch:
             UpError: each of them refuses this device for good.
         """
         if self._named:
-            ended = await self._ask_mesh("", *self._named_sources())
+            nearby = [self._seen] if self._options.open else []  # its owner accepts any mesh
+            ended = await self._ask_mesh("", *self._named_sources(), *nearby)
             if isinstance(ended, JoinRefused):
                 raise UpError(ended.reason, ended.hint)
             return ended
