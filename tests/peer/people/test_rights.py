@@ -211,7 +211,7 @@ def test_invitees_share_sponsor_quota_and_removal(in_lab, admitter):
         job = (await submit_with(lap, 0, every="day")).id
         await view_when(den, job, lambda view: view.state == "scheduled")
 
-        assert await parts.people.remove("LAP") == "LAP is removed, with lap, other"
+        assert (await parts.people.remove("LAP")).startswith("LAP is removed, with lap, other;")
         assert all(["expelled" in str(await each.ended()) for each in (lap, other)])
         assert (await view_when(den, job)).state == "cancelled"
         await lab.until(lambda: not parts.jobs.scheduled.timetable.pending, "its files are released")

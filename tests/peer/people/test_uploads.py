@@ -20,7 +20,7 @@ def test_interrupted_upload_frees_quota(monkeypatch, tmp_path):
             return {"type": kind, "body": data}
 
         scope = {"type": "http", "path_params": {"upload": name}, "query_string": b"path=" + path}
-        scope |= {"headers": [(b"content-length", b"%d" % len(data))], uploads.GUEST_KEY: name}
+        scope |= {"headers": [(b"content-length", b"%d" % len(data))]}
         return (await receiver.receive(Request(scope, receive))).body
 
     assert b"not stored" in asyncio.run(put(b"one", "http.disconnect"))
