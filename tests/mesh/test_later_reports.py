@@ -278,15 +278,15 @@ PAINTS = """Job:Main(Int:height)
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("later", "restarts", "stays"),
+    ("later", "restarts", "named"),
     [
-        ("./paint.wit --height 1", False, True),
-        ("paint.wit --height 1 --here", True, True),
-        ("paint.wit --height 2", False, False),
-        ("other/paint.wit --height 1", False, False),
+        ("./paint.wit --height 1", False, "run of this script"),
+        ("paint.wit --height 1 --here", True, "run of this script"),
+        ("paint.wit --height 2", False, "job"),
+        ("other/paint.wit --height 1", False, "job"),
     ],
 )
-def test_late_older_run_keeps_newer_image(device, tmp_path, later, restarts, stays):
+def test_late_older_run_keeps_newer_image(device, tmp_path, later, restarts, named):
     work = tmp_path / "work"
     (work / "other").mkdir()
     for name, text in {"paint.wit": PAINTS, "other/paint.wit": PAINTS, "width.txt": "x"}.items():
@@ -302,11 +302,11 @@ def test_late_older_run_keeps_newer_image(device, tmp_path, later, restarts, sta
         if restarts:
             device.run_ok("up", "--background")
         wait_for(lambda: device.job(old).get("state") == "completed", "the earlier run has ended")
-        assert ("a later run of this script, and stays" in device.run("result", old).stderr) == stays
+        assert f"a later {named}, and stays" in device.run("result", old).stderr
     finally:
         device.run_ok("down")
-    with Image.open(work / "web.png") as picture:
-        assert picture.width == (2 if stays else 1)
+    with Image.open(work / "web.png") as newer, Image.open(work / f"web.conflict-{old[:6]}.png") as own:
+        assert (newer.width, own.width) == (2, 1)
 
 
 GATHERS = """Job:Main()

@@ -310,7 +310,7 @@ def test_attack_links_get_no_parameters_or_files_of_others(sites, browser, page,
             assert call(link, f"jobs/{other}/{route}")[0] == 403
     guest = links["submit"]
     status, text = call(guest, "start", {"text": script, "earlier": other, "kept": ["word"]})
-    assert status == 409 and "secret" not in text
+    assert status == 403 and "secret" not in text
 
     guest.get_by_role("link", name="Start").click()
     guest.get_by_label("Open a folder").set_input_files(project)
