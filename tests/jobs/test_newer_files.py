@@ -130,17 +130,6 @@ def test_a_late_write_yields_unless_its_script_updates_files(job, capsys, update
     assert (path == "total.txt") == updates_files and "a later job" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("seconds_ago", [5, 500])
-def test_a_write_yields_to_what_a_command_has_written_since_the_job_began(job, seconds_ago):
-    (file := job.home / "total.txt").write_bytes(b"command")
-    os.utime(file, (time.time() - seconds_ago,) * 2)
-    began = time.time() - 60
-    for content in (b"first", b"second"):
-        write_text(job, "slow", began, content)
-    kept = {"total.txt": b"command", "total.conflict-slow.txt": b"second"}
-    assert read_all(job.home) == (kept if seconds_ago < 60 else {"total.txt": b"second"})
-
-
 @pytest.mark.parametrize(
     ("statement", "reads"),
     [

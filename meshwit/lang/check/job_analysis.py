@@ -27,12 +27,14 @@ def names_used(script: ir.CompiledScript, job: str) -> set[str]:
 def may_update_files(script: ir.CompiledScript, job: str) -> bool:
     """Whether a job may build on what is in the files that it writes, so that it must write them in place.
 
-    That holds if it reads a path that it spells like one that it writes. It also holds if it uses its folder in a way
-    that meshwit cannot direct to another file, as programs do.
+    That holds if it reads a path that it spells like one that it writes. It also holds if it may use files in a way
+    that meshwit cannot direct to another file, as programs and other effects do.
     """
     read, written = set(), set()
     for node in nodes_of(script, job):
-        if not (isinstance(node, ir.Invoke) and (activity := node.activity).local) or activity.name == "Blob":
+        if not isinstance(node, ir.Invoke) or (activity := node.activity).name == "Blob":
+            continue
+        if not (activity.local or activity.effect):
             continue
         if activity.deferrable:
             written.add(_spell_argument(node, activity.writes))

@@ -138,7 +138,7 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     An image or video edited since a script wrote it is renamed first. Text files and tables are not: scripts update
     these, and a second copy in a folder would be counted twice.
 
-    A version that the job has not seen stays, and the content is saved beside it. But a script that updates files may
+    The file of a job that began later stays, and the content is saved beside it. But a script that updates files may
     have built on that version. It yields only images and videos, to later runs of itself.
     """
     file, start = resolve_inside(context, path), context.start
@@ -146,15 +146,13 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
         return _write(context, path, content)
     store, authors, checksum = FileStore(), FileAuthors(), checksum_of(content)
     replaced = store.classify(file, checksum, start)
-    is_newer = author is not None and (replaced is Replaced.LATER or authors.is_newer(file, author))
-    # The programs and moves of a script that updates files leave no record, so its own changes would count as unseen.
-    may_be_unseen = start is not None and not start.updates_files and replaced in (Replaced.CHANGED, Replaced.UNKNOWN)
-    if start and author and (is_newer or (may_be_unseen and authors.is_unseen(file, author))):
+    # A change without a record does not count as newer: any of the job's own activities may have made it.
+    if start and author and (replaced is Replaced.LATER or authors.is_newer(file, author)):
         if replaced is Replaced.NOTHING and has_content(file, content):  # it must remain the newer job's file
             context.record(FileAccess.WRITE, file)
             return shown_path(context, file)
         later = "run of this script" if replaced is Replaced.LATER else "job"
-        origin = f'"{path}" is the result of a later {later}' if is_newer else f'"{path}" changed after this job began'
+        origin = f'"{path}" is the result of a later {later}'
         if not start.updates_files or (replaced is Replaced.LATER and _is_image_or_video(file)):
             shown = _write(context, str(other := author.name_conflict(file)), content)
             warn("newer-result", f'{origin}, and stays; this job\'s version is saved as "{other.name}"')
