@@ -61,7 +61,7 @@ class Device:
     def remember_scores(self) -> None:
         """As if it had been measured before: probes would keep the machine that runs the tests busy."""
         cache = self.cache / "bench"
-        cache.mkdir(parents=True)
+        cache.mkdir(parents=True, exist_ok=True)
         measured = Measured(
             single_per_s=350.0,
             all_per_s=700.0,

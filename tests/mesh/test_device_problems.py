@@ -76,7 +76,8 @@ def test_kept_result_survives_cache_clearing(mesh, tmp_path):
     (tmp_path / "data.bin").unlink()
     second.stop()
     for device in (first, second):
-        shutil.rmtree(device.cache)
+        # A running peer may write to its cache at any moment, so the folder is taken away in one step.
+        shutil.rmtree(device.cache.rename(device.folder / "cleared"), ignore_errors=True)
         device.remember_scores()
     first.run_ok("result", job, "--out", str(tmp_path / "after"))
     assert [each.read_bytes() == content for each in (tmp_path / "after").iterdir()] == [True]
