@@ -120,6 +120,11 @@ class Invoke(msgspec.Struct, frozen=True, gc=False):
     site: int
     span: Span
 
+    def find_argument(self, parameter: str) -> int | None:
+        """The position of a parameter's argument; None if the call has none for it."""
+        names = [each.name for each in self.activity.forms[self.form].parameters[: len(self.arguments)]]
+        return names.index(parameter) if parameter in names else None
+
 
 class InvokeJob(msgspec.Struct, frozen=True, gc=False):
     """A call of another job of the file."""

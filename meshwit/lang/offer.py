@@ -158,6 +158,8 @@ class Activity(msgspec.Struct, frozen=True):
     """The source of a control activity may be a `LazyValue`."""
     prepares_write: bool = False
     """Its task encodes the file that the leader then writes. Releases up to 0.1.2 cannot defer such an activity."""
+    sees_own_files: bool = False
+    """It is `local`, and where its job has saved a file under another name, it finds that version or uses no file."""
 
     @property
     def takes_sent_files(self) -> bool:

@@ -67,6 +67,7 @@ def activity(
     streams: str = "",
     computes: bool = False,
     deferrable: bool = False,
+    sees_own_files: bool = False,
     prepare: Callable[..., Sequence[Any]] | None = None,
     runs_program: bool = False,
     exclusive: bool = False,
@@ -109,6 +110,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
                 task;
             prepare: for a `deferrable` activity, takes a `Context` and the arguments in the task, and returns arguments
                 that write the same file with less work, such as an encoded image;
+            sees_own_files: reserved for the built-in controllers, see `Activity`;
             runs_program: reserved for the Program controller;
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program

@@ -71,7 +71,7 @@ class Files(Controller):
 
     script_hints = _HINTS
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, sees_own_files=True)
     def Glob(self, context: Context, pattern: String) -> StringCollection:
         """The sorted paths of all files matching a pattern such as `photos/**/*.jpg`.
 
@@ -151,7 +151,7 @@ class Files(Controller):
         """Deletes a file, which `meshwit undo` can restore; folders and links are refused."""
         operations.delete(context, path)
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, sees_own_files=True)
     def Changed(self, context: Context, path: String) -> DateTime:
         """When a file was last modified, in this device's local time."""
         return datetime.fromtimestamp(int(existing_file(context, path, FileAccess.INSPECT).stat().st_mtime))
@@ -167,12 +167,12 @@ class Files(Controller):
                 found.update(part)
         return found.hexdigest()
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, sees_own_files=True)
     def Size(self, context: Context, path: String) -> Long:
         """The size of a file in bytes."""
         return existing_file(context, path, FileAccess.INSPECT).stat().st_size
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, sees_own_files=True)
     def Exists(self, context: Context, path: String) -> Bool:
         """True if there is a file or folder of that name."""
         file = find_path(context, path)

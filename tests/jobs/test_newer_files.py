@@ -138,6 +138,13 @@ def test_a_late_write_yields_unless_its_script_updates_files(job, capsys, update
         ('Files.WriteText("b", Files.ReadText("a")); Trace(Files.Glob("*"));', False),
         ('Grid.ForEach(p in Files.Glob("*")) => Files.Write(p, Files.Read(p));', True),
         ('Grid.ForEach(p in Files.Glob("*")) => Files.Write("out/" + p, Files.Read(p));', False),
+        ('Files.WriteText("/a", "x"); Trace(Python.Call("m.read", ["/a", 1]));', True),
+        (
+            'ForEach(p in Files.Glob("*")) { Files.WriteText(p + ".o", "x"); Trace(Python.Call("m.f", [p + ".o"])); }',
+            True,
+        ),
+        ('ForEach(p in Files.Glob("*")) { Files.WriteText(p + ".o", "" + Python.Call("m.f", [p])); }', False),
+        ('Trace(Python.Call("m.read", [Files.WriteText("/a", "x")]));', False),
         ('Files.Move("a", "b");', True),
         ('Program.Run("cat a");', True),
     ],

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 
 from meshwit.lang import compiled_script as ir
 from meshwit.lang.offer import Activity
+
+_Spelling: TypeAlias = tuple[str, ...]
+"""The constants and variables of an expression."""
 
 
 def activities_used(script: ir.CompiledScript, job: str) -> list[str]:
@@ -27,29 +30,46 @@ def names_used(script: ir.CompiledScript, job: str) -> set[str]:
 def may_update_files(script: ir.CompiledScript, job: str) -> bool:
     """Whether a job may build on what is in the files that it writes, so that it must write them in place.
 
-    That holds if it reads a path that it spells like one that it writes. It also holds if it may use files in a way
-    that meshwit cannot direct to another file, as programs and other effects do.
+    That holds if it reads a path that it spells like one that it writes, or passes such a path to a task, which may
+    open it. It also holds if it may use files in a way that meshwit cannot direct to another file, as programs and
+    other effects do.
     """
-    read, written = set(), set()
+    read: set[_Spelling] = set()
+    written: set[_Spelling] = set()
     for node in nodes_of(script, job):
-        if not isinstance(node, ir.Invoke) or (activity := node.activity).name == "Blob":
-            continue
-        if not (activity.local or activity.effect):
+        if not isinstance(node, ir.Invoke) or (activity := node.activity).sees_own_files:
             continue
         if activity.deferrable:
             written.add(_spell_argument(node, activity.writes))
-        elif activity.effect or not (activity.reads or activity.name.startswith("Files.")):
+        elif activity.effect or (activity.local and not activity.reads):
             return True
-        elif activity.reads:
+        elif activity.local:
             read.add(_spell_argument(node, activity.reads))
+        elif not activity.inline:
+            read.update(_spell_passed(node.arguments))
     return not read.isdisjoint(written)
 
 
-def _spell_argument(call: ir.Invoke, parameter: str) -> tuple[str, ...]:
-    """The constants and variables of an argument."""
-    names = (each.name for each in call.activity.forms[call.form].parameters)
-    argument = dict(zip(names, call.arguments, strict=False)).get(parameter)
-    leaves = (node for node in nodes_in(argument) if isinstance(node, ir.Constant | ir.Load))
+def _spell_passed(arguments: tuple[ir.Expression, ...]) -> Iterator[_Spelling]:
+    """Spell each argument, or each of its items if it is an array literal."""
+    for argument in arguments:
+        match argument:
+            case ir.Convert(operand=operand):
+                yield from _spell_passed((operand,))
+            case ir.MakeArray(items=items):
+                yield from _spell_passed(items)
+            case ir.Constant(value=[*values]):
+                yield from ((repr(value),) for value in values)
+            case _:
+                yield _spell(argument)
+
+
+def _spell_argument(call: ir.Invoke, parameter: str) -> _Spelling:
+    return () if (at := call.find_argument(parameter)) is None else _spell(call.arguments[at])
+
+
+def _spell(expression: ir.Expression) -> _Spelling:
+    leaves = (node for node in nodes_in(expression) if isinstance(node, ir.Constant | ir.Load))
     return tuple(repr(node.value) if isinstance(node, ir.Constant) else node.name for node in leaves)
 
 

@@ -12,10 +12,7 @@ from meshwit.lang.syntax.tree import Span
 
 def written_path(node: ir.Invoke) -> int | None:
     """The position of the argument that names the file that a call writes; None for calls that replace no file."""
-    if not node.activity.writes:
-        return None
-    names = [parameter.name for parameter in node.activity.forms[node.form].parameters]
-    return names.index(node.activity.writes) if node.activity.writes in names[: len(node.arguments)] else None
+    return node.find_argument(node.activity.writes) if node.activity.writes else None
 
 
 def claim_file(branch: Branch | None, path: object, span: Span, activity: str) -> None:

@@ -208,7 +208,7 @@ class Images(Controller):
         with open_image(image) as opened:
             return photo_facts(opened)
 
-    @activity(name="Files.Taken", local=True, volatile=True)
+    @activity(name="Files.Taken", local=True, volatile=True, sees_own_files=True)
     def taken_in_file(self, context: Context, path: String) -> DateTime:
         """When a photo or video file was taken, like `Image.Taken`, without reading the whole file.
 

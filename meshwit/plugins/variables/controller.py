@@ -152,7 +152,7 @@ class Variables(Controller):
             return list(values.tolist())
         raise ValueError(f"{describe(values)} has no items for an Array")
 
-    @activity(local=True, name="Blob")
+    @activity(local=True, sees_own_files=True, name="Blob")
     def text_blob(self, context: Context, text: String, mediaType: String = "text/plain") -> Blob:
         """A blob containing a string as UTF-8."""
         return context.blobs.put(text.encode(), mediaType)
