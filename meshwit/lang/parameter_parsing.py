@@ -61,39 +61,42 @@ def parse_parameter(times: list[list[str]], kind: ScriptType, files: FileFinder)
     if element_of(kind) is not None:
         if not all(times):
             raise ValueError("a value is missing")
-        return [item for texts in times for item in read_items(texts, kind, files)]
+        return [item for strings in times for item in read_items(strings, kind, files)]
     if len(times) > 1:
         raise ValueError("it is given more than once")
-    texts = times[0]
-    if not texts and kind.name == "Bool":
+    strings = times[0]
+    if not strings and kind.name == "Bool":
         return True
-    if len(texts) != 1:
-        given = ", ".join(map(quote_text, texts[:3])) + (", …" if len(texts) > 3 else "")
-        raise ValueError(f"it takes one value, not {len(texts)}: {given}" if texts else "a value is missing")
+    if len(strings) != 1:
+        given = ", ".join(map(quote_text, strings[:3])) + (", …" if len(strings) > 3 else "")
+        raise ValueError(f"it takes one value, not {len(strings)}: {given}" if strings else "a value is missing")
     if not kind.media:
-        return read_scalar(texts[0], kind)
-    found = files.find(texts[0])
+        return read_scalar(strings[0], kind)
+    found = files.find(strings[0])
     if len(found) > 1:
-        raise ValueError(f"it takes one file, but {quote_text(texts[0])} matches {len(found):,}")
+        raise ValueError(f"it takes one file, but {quote_text(strings[0])} matches {len(found):,}")
     return found[0]
 
 
-def read_items(texts: list[str], kind: ScriptType, files: FileFinder) -> list[object]:
+def read_items(strings: list[str], kind: ScriptType, files: FileFinder) -> list[object]:
     """Parse the strings into items, in order. Raises ValueError."""
     element = element_of(kind)
     items: list[object] = []
-    uncertain = next(filter(_WITH_COMMA.fullmatch, texts), "") if len(texts) > 1 else ""
+    uncertain = next(filter(_WITH_COMMA.fullmatch, strings), "") if len(strings) > 1 else ""
     if uncertain and element is not None and element.name in ("Float", "Double", "Decimal"):
         logging.getLogger("meshwit").warning(
             "%s counts as two numbers: one is %s", uncertain, uncertain.replace(",", ".")
         )
-    for text in texts:
+    for text in strings:
         if is_media_collection(kind):
             items += _read_files(text, files)
         elif text.lstrip().startswith("["):
             items += _parse_json(text)
         elif (
-            element is not None and element.name == "String" and "," in text and (len(texts) > 1 or files.exists(text))
+            element is not None
+            and element.name == "String"
+            and "," in text
+            and (len(strings) > 1 or files.exists(text))
         ):
             items.append(text)  # separately given strings may contain commas
         else:

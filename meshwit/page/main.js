@@ -93,7 +93,7 @@ const disconnectedPage = () =>
     h('h1', null, 'Dashboard disconnected'),
     h('p', null, shared.isClosed),
     !isOwner()
-      ? h('p', null, 'Ask whoever gave you this link for a new one.')
+      ? h('p', null, 'Ask the person who gave you this link for a new one.')
       : h('p', null, 'Open it from a terminal on this device: ', h('code', null, 'meshwit dashboard')),
   );
 

@@ -223,8 +223,7 @@ async def running_parts(
             deliveries=deliveries,
             home=home.folder,
         )
-        jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled)
-        jobs.home = home.folder
+        jobs = QueuedJobs(engine, parts.roster, parts.bulletin, parts.policy, monitor, scheduled, home.folder)
         stack.callback(jobs.known_jobs.callers.keep_summaries(profile.folder, engine.name).flush)
         jobs.listen(links)
         # Nothing else is awaited until midway through `parts.start`. Members that keep a link to this peer dial it

@@ -93,7 +93,7 @@ class JobFolders:
 
 
 class JobFolder:
-    """The folder of one job. The content of each file tells who wrote it, so the checks need nothing of the product.
+    """The folder of one job. The content of each file shows who wrote it, so the checks need nothing of the product.
 
     Attributes:
         has_met_newer: the job has brought a file whose name a newer job had taken.

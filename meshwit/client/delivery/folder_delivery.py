@@ -54,7 +54,7 @@ def deliver_folder(job: RecordedJob, out: Path | None, on_run: Callable[[Recorde
 
 
 def list_notes(job: RecordedJob) -> list[str]:
-    """What the delivery to this device has to tell about files."""
+    """What the delivery to this device reports about files."""
     if not job.is_home:
         return []
     # The deliveries of 0.1.3 have left their notes only in the change log.

@@ -104,7 +104,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         """Exchange a one-time code for a dashboard token."""
         token = shared.exchange(code) or access.exchange(code)
         if not token and code.partition("-")[0] in get_args(May):
-            raise PeerError("this link is no longer valid", "ask whoever gave it to you for a new one")
+            raise PeerError("this link is no longer valid", "ask the person who shared it for a new one")
         if not token:
             hint = "open the page again: meshwit dashboard"
             raise PeerError("this link was already used, or is older than a minute", hint)

@@ -1,4 +1,4 @@
-"""Stores what a delivery has to tell about files, such as those that it did not replace. Adapter.
+"""Stores what a delivery reports about files, such as those that it did not replace. Adapter.
 
 A delivery mostly runs while nobody watches. So its notes stay in the job's delivery folder, one per line.
 """

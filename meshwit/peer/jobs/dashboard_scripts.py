@@ -108,10 +108,10 @@ def _choose_files(asked: TypedJob, upload: Path | None, protected: ProtectedPath
     return LocalFiles(folder) if protected is None else UnprotectedFiles(LocalFiles(folder), protected)
 
 
-def _parse(texts: Mapping[str, str], job: CheckedJob, offer: Offer, files: FileFinder) -> dict[str, object]:
+def _parse(strings: Mapping[str, str], job: CheckedJob, offer: Offer, files: FileFinder) -> dict[str, object]:
     """Unknown names keep their text, so that binding reports them."""
-    return dict(texts) | {
-        each.name: parse_named(each, [[texts[each.name]]], offer.types, files)
+    return dict(strings) | {
+        each.name: parse_named(each, [[strings[each.name]]], offer.types, files)
         for each in job.parameters
-        if each.name in texts
+        if each.name in strings
     }

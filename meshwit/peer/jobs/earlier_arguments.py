@@ -73,7 +73,7 @@ class EarlierArguments:
 
     def _describe(self, parameter: JobParameter, values: Mapping[str, Any], script: JobScript) -> EarlierValue | None:
         name, kind, codec = parameter.name, self._engine.registry.offer.types[parameter.type], self._engine.codec
-        if name not in values:  # whoever may see a job gets the display text of short values from its leader
+        if name not in values:  # anyone who may see a job gets the display text of short values from its leader
             text = script.parameters.get(name) if kind.name in _SHOWN_EXACTLY else None
             return EarlierValue(name, is_kept=False, text=text)
         value = values[name]

@@ -89,16 +89,18 @@ class JobRequests:
         roster: the mesh's member records.
         folder: stores observed speeds; None for the user's cache.
 
+    Args:
+        home: the peer's, which the jobs of shared links must not reach.
+
     Attributes:
         known_jobs: the jobs known locally.
-        home: the peer's, which the jobs of shared links must not reach.
         refuses: the peer is about to restart, so it starts nothing that would be interrupted.
     """
 
-    def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
+    def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None, home: Path | None = None) -> None:
         self.engine = engine
         self.refuses = False
-        self.home: Path | None = None
+        self._home = home
         self.check_borrowing: Callable[[str], None] = lambda _guest: None
         """Raises PeerError if a job cannot borrow."""
         self.on_outdated: Callable[[str], object] = lambda _change: None
@@ -305,7 +307,7 @@ class JobRequests:
         offer, protected = self.engine.registry.offer, None
         if asked.guest and (asked.folder or asked.files):
             packages = *self.engine.settings.functions, *map(package_of, self.engine.registry.controllers)
-            protected = await asyncio.to_thread(ProtectedPaths, self.home, packages)
+            protected = await asyncio.to_thread(ProtectedPaths, self._home, packages)
         return await asyncio.to_thread(make_submission, asked, earlier, offer, self.engine.blobs, elsewhere, protected)
 
     async def describe_arguments(self, job: str, script: JobScript) -> list[EarlierValue]:

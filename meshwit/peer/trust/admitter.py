@@ -84,14 +84,14 @@ class Handout(msgspec.Struct, frozen=True):
         addresses: of members, the most stable first.
         taken: names in use, without the joiner's own if it was a member before.
         roles: see `RoleTable.assigned`.
-        revoked_tokens: ids of the tokens that admitted a device which was later expelled.
+        list_revoked_tokens: gives the ids of the tokens that admitted a device which was later expelled.
     """
 
     membership: Membership
     addresses: tuple[Address, ...] = ()
     taken: frozenset[str] = frozenset()
     roles: Mapping[str, MeshRole] = {}
-    revoked_tokens: frozenset[str] = frozenset()
+    list_revoked_tokens: Callable[[], frozenset[str]] = frozenset
 
 
 class AdmitterState(Enum):
@@ -326,7 +326,7 @@ class Admitter:
         signed = token_message(self.name, self._other, self._nonce, self)
         if not verify(key, signed, message.signature):
             return self._refuse(RefusalKind.PROTOCOL, "the other device does not hold the key of its invite")
-        if chain[-1].id in self._handout().revoked_tokens:
+        if chain[-1].id in self._handout().list_revoked_tokens():
             reason = "the invite was revoked, because someone who joined with it was removed"
             return self._refuse(RefusalKind.INVITE, reason, "ask a member for another one")
         return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain), token_role(chain), chain)

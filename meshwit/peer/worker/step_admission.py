@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -38,6 +38,27 @@ class _SentStep(msgspec.Struct):
 
 class StepRefusedError(Exception):
     """A step cannot run here, and why."""
+
+
+class LeaderStanding(NamedTuple):
+    """How the leader of a step relates to this device.
+
+    Attributes:
+        own: this peer leads it, for its owner.
+        same_person: its leader has the same owner as this device, and leads it for that person.
+        led_here: this peer leads it, for anyone.
+        own_link: this peer leads it, for one of its shared links that has full access.
+    """
+
+    own: bool = False
+    same_person: bool = False
+    led_here: bool = False
+    own_link: bool = False
+
+    @property
+    def is_owners(self) -> bool:
+        """True if the step is the work of this device's owner, wherever it is led."""
+        return self.own or self.same_person
 
 
 class TaskSetup(msgspec.Struct, frozen=True):
@@ -119,28 +140,13 @@ class StepAdmission:
         """The environment in which the programs of a script that is led here start."""
         return self._caller_environment.get(job, CallerEnvironment()).over(current_environment().variables)
 
-    def runs_code(self, *, own: bool, same_person: bool) -> bool:
+    def runs_code(self, standing: LeaderStanding) -> bool:
         """True if such a leader may run any code here without a sandbox."""
-        granted = permissions_of(is_self=own, same_owner=same_person, pickles_allowed=self._pickles)
+        granted = permissions_of(is_self=standing.own, same_owner=standing.same_person, pickles_allowed=self._pickles)
         return Permission.SEND_PICKLES in granted
 
-    def make(
-        self,
-        opened: OpenStep,
-        buffers: Sequence[Buffer],
-        *,
-        own: bool,
-        same_person: bool = False,
-        led_here: bool = False,
-        own_link: bool = False,
-    ) -> TaskSetup:
+    def make(self, opened: OpenStep, buffers: Sequence[Buffer], standing: LeaderStanding) -> TaskSetup:
         """Build a step's setup.
-
-        Args:
-            own: this peer leads it, for its owner.
-            same_person: its leader has the same owner as this device.
-            led_here: this peer leads it, for anyone.
-            own_link: this peer leads it, for one of its shared links that has full access.
 
         Raises:
             StepRefusedError, CodecError, OSError: the step cannot run here.
@@ -150,7 +156,8 @@ class StepAdmission:
         sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers, self._bytes_of), "captured")
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
-        granted = permissions_of(is_self=own, same_owner=same_person, own_link=own_link)
+        own = standing.own
+        granted = permissions_of(is_self=own, same_owner=standing.same_person, own_link=standing.own_link)
         of_link = bool(opened.ticket and opened.ticket.guest)
         controllers, activity, called = self._controllers(sent.get("task"), granted, opened.job, of_link=of_link)
         runs_code = any(PICKLE in each.requires or RUNS_CODE in each.requires for each in called)
@@ -163,7 +170,7 @@ class StepAdmission:
             "device": self.device,
             "cores": max(0, opened.cores, opened.resources.threads),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
-            "is_remote": not (own or led_here),
+            "is_remote": not (own or standing.led_here),
             **self._rights(opened, granted),
         }
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted

@@ -52,7 +52,7 @@ from meshwit.peer.worker.file_view_fallback import StepViews
 from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.output_streaming import EarlyOutputs
 from meshwit.peer.worker.slot_reservations import SlotReservations
-from meshwit.peer.worker.step_admission import StepAdmission, StepRefusedError, TaskSetup
+from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.usage_meter import UsageMeter
@@ -220,13 +220,16 @@ class WorkerService:
                 self._refuse(step.number, reason)
         self.feed()
 
-    def _relation(self, leader: PeerId, opened: OpenStep) -> tuple[bool, bool]:
-        """Whether a step has the rights of this device, and of its owner. A link's job, or one that the leader took
-        over from someone else, does not gain the leader's rights."""
-        ticket = opened.ticket or JobTicket(leader)
-        if ticket.guest or not (ticket.device == self._me or self._is_own(PeerId(ticket.device))):
-            return False, False
-        return leader == self._me, self._is_own(leader)
+    def _find_standing(self, leader: PeerId, opened: OpenStep) -> LeaderStanding:
+        """A link's job, or one that the leader took over from someone else, does not gain the leader's rights."""
+        ticket, led_here = opened.ticket or JobTicket(leader), leader == self._me
+        for_owner = not ticket.guest and (ticket.device == self._me or self._is_own(PeerId(ticket.device)))
+        return LeaderStanding(
+            own=for_owner and led_here,
+            same_person=for_owner and self._is_own(leader),
+            led_here=led_here,
+            own_link=led_here and ticket.full_access and ticket.device == self._me,
+        )
 
     def count_idle_slots(self, leader: PeerId, step: int) -> int:
         """Return how many more tasks of a leader's step this device could start at once."""
@@ -238,8 +241,8 @@ class WorkerService:
     def _uses_view(self, leader: PeerId, opened: OpenStep) -> bool:
         """Whether the tasks of a caller see its files in a view. On the leader's device, only a named map needs one."""
         view = opened.calling and opened.calling.view
-        own, same_person = self._relation(leader, opened)
-        is_served = bool(opened.calling and opened.calling.traces_inputs) if own else same_person
+        standing = self._find_standing(leader, opened)
+        is_served = bool(opened.calling and opened.calling.traces_inputs) if standing.own else standing.same_person
         return bool(view and is_served and not explain_copying(self.capabilities, view.terms.arch))
 
     def _skips_blobs(self, leader: PeerId, step: int) -> bool:
@@ -413,7 +416,7 @@ class WorkerService:
     async def _unmet_programs(self, step: HostedStep) -> str:
         if reason := self._refusal(step.leader, step.opened):
             return reason
-        own, _ = self._relation(step.leader, step.opened)
+        own = self._find_standing(step.leader, step.opened).own
         path = self.admission.search_path(step.opened) if own else None
         run: RunCommand | None = None
         if self._runs_code(step.leader, step.opened):
@@ -423,8 +426,7 @@ class WorkerService:
         return await asyncio.to_thread(unmet_programs, step.opened.programs, path, run)
 
     def _runs_code(self, leader: PeerId, opened: OpenStep) -> bool:
-        own, same_person = self._relation(leader, opened)
-        return self.admission.runs_code(own=own, same_person=same_person)
+        return self.admission.runs_code(self._find_standing(leader, opened))
 
     def _oversubscribe(self, step: HostedStep) -> bool:
         """Let a step's tasks share slots, if it asks for that and may. They then need dedicated processes."""
@@ -449,25 +451,21 @@ class WorkerService:
     def _prepare(self, effect: do.PreparePoolStep) -> None:
         opened = effect.opened
         try:
-            own, same_person = self._relation(effect.leader, opened)
+            standing = self._find_standing(effect.leader, opened)
             if reason := self._refusal(effect.leader, opened) or self.host.slot_grants.why_unrunnable(opened):
                 raise StepRefusedError(reason)
-            led_here, ticket = effect.leader == self._me, opened.ticket
-            own_link = led_here and ticket is not None and ticket.full_access and ticket.device == self._me
-            setup = self.admission.make(
-                opened, effect.buffers, own=own, same_person=same_person, led_here=led_here, own_link=own_link
-            )
-            is_remote = not own or bool(opened.calling and opened.calling.is_away)
-            if same_person and is_remote and setup.tenant and opened.calling and opened.calling.serves_folder:
+            setup = self.admission.make(opened, effect.buffers, standing)
+            is_remote = not standing.own or bool(opened.calling and opened.calling.is_away)
+            if standing.same_person and is_remote and setup.tenant and opened.calling and opened.calling.serves_folder:
                 setup.fields["folder_access"] = self.folder_access(effect.number)
-            may_view = setup.runs_program and (own or same_person) and self.capabilities.get(FILE_VIEW) is True
+            may_view = setup.runs_program and standing.is_owners and self.capabilities.get(FILE_VIEW) is True
             if may_view and (access := self.view_access(effect.number, effect.leader)):
                 setup.fields["view_access"] = msgspec.structs.astuple(access)
             self._activities[effect.number] = setup.activity
             if (step := self.host.hosted(effect.number)) is not None:
                 step.runs_code = setup.runs_code
             timeout_s, tenant = opened.timeout_s, setup.tenant
-            shares_slots = step and setup.runs_program and (own or same_person) and self._oversubscribe(step)
+            shares_slots = step and setup.runs_program and standing.is_owners and self._oversubscribe(step)
             is_dedicated = shares_slots or opened.resources.gpu_count
             make_pool: Callable[[], WorkerPool] | None
             make_pool = partial(WorkerPool, 1, **self._pool_options) if is_dedicated else None
@@ -495,8 +493,8 @@ class WorkerService:
 
             def prepare_without_view(reason: str = "") -> None:
                 prepare(setup.fields, make_pool)
-                if step and (own or same_person) and opened.calling and opened.calling.python:
-                    self.environments.open(step, opened.calling.python, move, is_local=own)
+                if step and standing.is_owners and opened.calling and opened.calling.python:
+                    self.environments.open(step, opened.calling.python, move, is_local=standing.own)
                 if step and reason:
                     self._announce(step, f"uses no file view: {reason}")
 

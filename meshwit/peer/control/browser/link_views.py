@@ -1,4 +1,4 @@
-"""Grants for the routes whose answers tell more than some links may see."""
+"""Grants for the routes whose responses hold more than some links may see."""
 
 from __future__ import annotations
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -55,8 +56,9 @@ class QueuedJobs(JobRequests):
         policy: MeshPolicy,
         monitor: WorkMonitor,
         scheduled: ScheduledJobs,
+        home: Path,
     ) -> None:
-        super().__init__(engine, roster)
+        super().__init__(engine, roster, home=home)
         self.monitor = monitor
         self.scheduled = scheduled
         self.deliveries = scheduled.deliveries

@@ -229,5 +229,5 @@ class Admissions:
             tuple(self._addresses()),
             frozenset(self._taken(joiner)),
             self._roles(),
-            self.list_revoked_tokens(),
+            self.list_revoked_tokens,
         )

@@ -1,7 +1,7 @@
 """Finds out which peers answer at some addresses, for a device that wants to join. Shell.
 
 An address says nothing about who is behind it. One member has several, several members may claim the same one, and most
-lead nowhere from here. So all are tried at once, and peers are told apart by the keys that they prove in TLS.
+lead nowhere from here. So all are tried at once, and peers are identified by the keys that they prove in TLS.
 """
 
 from __future__ import annotations

@@ -286,7 +286,7 @@ class ServerHandshake(_HandshakeSide):
         nearby: the client is on the local network. Others learn this peer's name only as members.
         joins: lets devices join through it.
         refuses: returns the reason to refuse a member, by its id and `PeerInfo.instance`; empty if there is none.
-        can_move: tells whether the link to a member can now leave the connection with that id.
+        can_move: returns whether the link to a member can now leave the connection with that id.
     """
 
     def __init__(
