@@ -222,9 +222,12 @@ class Device:
     async def cancel(self) -> None:
         """Stops it as Ctrl-C does."""
         if self._running is not None:
-            _, task, _ = self._running
+            peer, task, _ = self._running
             self._running = None
-            task.cancel()
+            if peer._stop.is_set():  # an interrupted shutdown would leave sockets open, and fail a later test
+                peer.end()
+            else:
+                task.cancel()
             with contextlib.suppress(asyncio.CancelledError, UpError):
                 await task
             await self._watched()
