@@ -236,6 +236,12 @@ export function fileAddress({ hash, size, media_type: type }, name, redraw, more
   return ticketUrls.get(address) ?? '';
 }
 
+/**
+ * Saves the attachment at a URL. This navigates, because Chromium cancels the request of a link with `download` if
+ * it needs a new connection to a shared page, although the visitor has accepted the certificate.
+ */
+export const saveFile = (url) => location.assign(url);
+
 async function fetchTickets() {
   const addresses = [...wanted].slice(0, 1000);
   const redraws = waiting;

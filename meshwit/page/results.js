@@ -4,7 +4,7 @@ import { draw, h } from './elements.js';
 import { frameTable } from './frames.js';
 import { findAnomaly, recordThumbnail } from './oddities.js';
 import { button } from './parts.js';
-import { callApi, fileAddress, unreadable } from './peer.js';
+import { callApi, fileAddress, saveFile, unreadable } from './peer.js';
 import { formatBytes, formatCount, formatDuration, formatNumber } from './texts.js';
 
 const CELLS_MAX = 240;
@@ -53,7 +53,7 @@ export function resultSections({ results, trace }, redraw, describeGrid) {
 /** Saves the files of the job on this page as one archive, which the browser streams to disk. */
 async function downloadAll() {
   const address = await callApi(`jobs/${location.hash.split('/')[2]}/download`);
-  h('a', { href: `..${address}`, download: '' }).click();
+  saveFile(`..${address}`);
 }
 
 /** An archive may be a frame with several files. */
@@ -93,10 +93,15 @@ function fileFigure(file, redraw) {
   return h('figure', null, shown, h('figcaption', null, downloadLink(file, file.name, redraw)));
 }
 
+function saveLinked(event) {
+  event.preventDefault();
+  if (event.currentTarget.href) saveFile(event.currentTarget.href);
+}
+
 const downloadLink = (file, name, redraw) =>
   h(
     'a',
-    { href: fileAddress(file, name, redraw, { save: true }) || null, download: name },
+    { href: fileAddress(file, name, redraw, { save: true }) || null, download: name, onclick: saveLinked },
     `Save ${name}`,
     h('span.quiet', null, ` ${formatBytes(file.size)}`),
   );

@@ -2,7 +2,7 @@
 
 import { h } from './elements.js';
 import { button } from './parts.js';
-import { ApiError, callApi, hasAccessLevel } from './peer.js';
+import { ApiError, callApi, hasAccessLevel, saveFile } from './peer.js';
 import { formatBytes, formatCount, formatNumber, listSome } from './texts.js';
 
 const ROWS_MAX = 200;
@@ -15,7 +15,7 @@ export const listWritten = async (id) =>
 async function save(id, choose) {
   const address = choose(await listWritten(id));
   if (!address) throw new ApiError(409, { message: 'That file is no longer stored.' });
-  h('a', { href: `..${address}`, download: '' }).click();
+  saveFile(`..${address}`);
 }
 
 /** `written` comes from `listWritten`, `reported` is the job's `written` event, and `place` its working folder. */

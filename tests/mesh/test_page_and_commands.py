@@ -15,10 +15,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from PIL import Image
-from playwright.sync_api import expect
+from playwright.sync_api import Error, expect
 
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.lang.types import CollectionType
+from meshwit.peer.control.http_server import ControlLimits
 from tests.accounts import Account
 from tests.mesh.devices import open_mesh, wait_for
 from tests.mesh.gallery import CHROMIUM, ImageJob, browser_on, install, open_page
@@ -28,6 +29,12 @@ from tests.netlab import Netlab, require_netlab
 pytestmark = pytest.mark.long
 PATIENCE = {"timeout": 60_000}
 LONG = "".join(f"{number} ü," for number in range(3000))
+STOP_POLLING = """idleMs => {
+    const send = fetch;
+    const linger = (response) => new Promise((resolve) => setTimeout(resolve, idleMs, response));
+    window.fetch = (url, options) => url.endsWith('/written') ? send(url, options).then(linger) : new Promise(() => {});
+}"""
+"""Leaves the page without an idle connection when it saves a file, since the peer closes those after a while."""
 FILES = {"Blob": "photos/*.txt", "Image": "*.png", "Video": "*.mp4", "RenderSceneRef": "*.blend"}
 SAMPLES = {
     "Byte": 255,
@@ -295,6 +302,33 @@ def test_a_link_with_full_access_gets_the_files_of_its_upload(sites, browser, tm
     assert Path(download.value.path()).read_text() == "film.mp4!"
     link.context.close()
     sites[0].run_ok("dashboard", "--unshare", "phone")
+
+
+@pytest.mark.main_path
+def test_a_visitor_who_accepted_the_certificate_saves_files_over_new_connections(sites, browser, tmp_path):
+    script = 'Job:Main() { Files.WriteText("a.txt", "written"); Blob:b = Blob("returned"); }'
+    address = json.loads(sites[0].run_ok("dashboard", "--share", "tablet", "--may", "all", "--json"))["address"]
+    link = browser.new_context().new_page()
+    with pytest.raises(Error, match="ERR_CERT_AUTHORITY_INVALID"):
+        link.goto(address)
+    link.locator("#details-button").click()
+    link.locator("#proceed-link").click()
+    link.get_by_role("link", name="Start").click()
+    link.get_by_label("Open a folder").set_input_files(make_project(tmp_path / "project", script))
+    start(link)
+    result, written = link.locator("a[download][href]"), link.get_by_role("button", name="Save a.txt")
+    result.wait_for()
+    written.wait_for()
+    idle_ms = 1000 * ControlLimits().request_timeout_s + 1000
+    link.evaluate(STOP_POLLING, idle_ms)
+    link.wait_for_timeout(idle_ms)
+    for control, expected in (result, "returned"), (written, "written"):
+        with link.expect_download(**PATIENCE) as download:
+            control.click()
+        assert Path(download.value.path()).read_text() == expected
+    expect(written).to_be_visible()
+    link.context.close()
+    sites[0].run_ok("dashboard", "--unshare", "tablet")
 
 
 def test_attack_links_get_no_parameters_or_files_of_others(sites, browser, page, tmp_path):
