@@ -122,8 +122,8 @@ class Invoke(msgspec.Struct, frozen=True, gc=False):
 
     def find_argument(self, parameter: str) -> int | None:
         """The position of a parameter's argument; None if the call has none for it."""
-        names = [each.name for each in self.activity.forms[self.form].parameters[: len(self.arguments)]]
-        return names.index(parameter) if parameter in names else None
+        at = self.activity.forms[self.form].find_parameter(parameter)
+        return at if at is not None and at < len(self.arguments) else None
 
 
 class InvokeJob(msgspec.Struct, frozen=True, gc=False):

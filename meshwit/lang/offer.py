@@ -77,6 +77,10 @@ class Form(msgspec.Struct, frozen=True):
     shape: Shape = Shape.CALL
     control: bool = False
 
+    def find_parameter(self, name: str | None) -> int | None:
+        """The position of a parameter; None if this form has no such parameter."""
+        return next((at for at, each in enumerate(self.parameters) if each.name == name), None)
+
 
 class Clause(msgspec.Struct, frozen=True):
     """A continuation that a composite accepts, in order: `ElseIf` many times, then `Else` once."""

@@ -47,7 +47,8 @@ def load_wrapped(
         activity = offer.activities[name]
         if not activity.deferrable:
             return function_of(name, form)
-        at = [each.name for each in activity.forms[form].parameters].index(activity.writes)
+        at = activity.forms[form].find_parameter(activity.writes)
+        assert at is not None
         code = registry.implementations[activity.name, form]
 
         def defer(*arguments: Any) -> Any:

@@ -88,8 +88,6 @@ class JobRequests:
         engine: entered and exited by its owner.
         roster: the mesh's member records.
         folder: stores observed speeds; None for the user's cache.
-
-    Args:
         home: the peer's, which the jobs of shared links must not reach.
 
     Attributes:

@@ -170,7 +170,7 @@ class StepAdmission:
             "device": self.device,
             "cores": max(0, opened.cores, opened.resources.threads),
             "memory": (opened.memory_bytes, opened.memory_max_bytes or 0),
-            "is_remote": not (own or standing.led_here),
+            "is_remote": not standing.led_here,
             **self._rights(opened, granted),
         }
         is_sandboxed = self._has_sandbox and runs_code and Permission.RUN_ANY_CODE not in granted
@@ -205,8 +205,7 @@ class StepAdmission:
             case ["invoke", str(name), int(form), list(arguments), _]:
                 activity = self._registry.offer.activities[name]
                 if activity.streams and all(part[:2] == ["load", slot] for slot, part in enumerate(arguments, 1)):
-                    names = [parameter.name for parameter in activity.forms[form].parameters]
-                    return names.index(activity.streams) if activity.streams in names else None
+                    return activity.forms[form].find_parameter(activity.streams)
         return None
 
     def move_into_view(self, setup: TaskSetup, opened: OpenStep, variables: dict[str, str]) -> dict[str, Any]:
