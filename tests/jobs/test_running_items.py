@@ -59,6 +59,8 @@ class Scene:
         return file.read_text() if file.exists() else ""
 
     def requeue(self, job, number):
+        """No other item may fail: its failure is checked on the caller's device, whose only slot this one may hold."""
+
         def others_rest():  # a busy device would hand the item back
             others = (item for item in list_items(self.other, job).values() if item["number"] != number)
             return all(item["state"] in ("done", "failed", "skipped") for item in others)
@@ -67,6 +69,13 @@ class Scene:
         wait_for(others_rest, "the other device is idle")
         self.other.run_ok("items", job, "--requeue", str(number))
         await_item(self.other, job, number, state="running", device={"d0": "d1", "d1": "d0"}[first])
+
+    def list_ended(self, job):
+        """Wait for the end of a job, and return the number, input, state and exit code of each item."""
+        wait_for(lambda: (view := self.home.job(job))["state"] == "completed" and not view["undelivered"], "the end")
+        items = json.loads(self.other.run_ok("items", job, "--json"))["items"]
+        assert all(item["device"] in ("d0", "d1") and item["seconds"] is not None for item in items)
+        return sorted((item["number"], item["input"], item["state"], item["exit_code"]) for item in items)
 
 
 @pytest.fixture(scope="module")
@@ -85,31 +94,33 @@ def scene(mesh, tmp_path, sockets):
 @pytest.mark.parametrize("option", ["", "--detach"])
 @pytest.mark.main_path
 def test_runs_of_each(scene, option):
-    scene.program('echo "start $1"; [ $1 = bad ] && exit 3', 'echo $1 > $1.txt; echo "end $1"')
+    scene.program('echo "start $1"', 'echo $1 > $1.txt; echo "end $1"')
     scene.open("good")
-    process = scene.start(f"each {option} --title runs{option} --retries 2 ./work ::: good bad never slow")
+    process = scene.start(f"each {option} --title runs{option} --retries 2 ./work ::: good never slow")
     job = await_job(scene.other, f"runs{option}")
-    await_output(scene.other, job, 3, "start never")
-    assert scene.other.run_ok("items", job, "--output", "3") == "start never\n"
-    scene.other.run_ok("items", job, "--skip", "3")
-    await_output(scene.other, job, 4, "start slow")
-    scene.requeue(job, 4)
-    follower = scene.shell.start(f"meshwit items {job} --output 4 --follow")
+    await_output(scene.other, job, 2, "start never")
+    assert scene.other.run_ok("items", job, "--output", "2") == "start never\n"
+    scene.other.run_ok("items", job, "--skip", "2")
+    await_output(scene.other, job, 3, "start slow")
+    scene.requeue(job, 3)
+    follower = scene.shell.start(f"meshwit items {job} --output 3 --follow")
     assert follower.stdout.readline() == "start slow\n"
     scene.open("slow", "never")
     assert scene.shell.finish(follower).stdout == "end slow\n"
-    scene.shell.finish(process, 0 if option else 2)
-    wait_for(lambda: (view := scene.home.job(job))["state"] == "completed" and not view["undelivered"], "the end")
-    items = json.loads(scene.other.run_ok("items", job, "--json"))["items"]
-    assert sorted((item["number"], item["input"], item["state"], item["exit_code"]) for item in items) == [
-        (1, "good", "done", 0),
-        (2, "bad", "failed", 3),
-        (3, "never", "skipped", None),
-        (4, "slow", "done", 0),
-    ]
-    assert all(item["device"] in ("d0", "d1") and item["seconds"] is not None for item in items)
-    assert scene.other.run_ok("items", job).splitlines()[1].split()[:2] == ["2", "failed"]
+    scene.shell.finish(process, 0 if option else 1)
+    assert scene.list_ended(job) == [(1, "good", "done", 0), (2, "never", "skipped", None), (3, "slow", "done", 0)]
     assert set(scene.shell.files()) == {"work", "good.txt", "slow.txt"}
+
+
+@pytest.mark.parametrize("option", ["", "--detach"])
+def test_a_run_that_fails_twice_is_listed_once_and_first(scene, option):
+    scene.program('echo "start $1"; [ $1 = bad ] && exit 3', "")
+    scene.open("good")
+    process = scene.start(f"each {option} --title fails{option} --retries 2 ./work ::: good bad")
+    scene.shell.finish(process, 0 if option else 1)
+    job = await_job(scene.other, f"fails{option}")
+    assert scene.list_ended(job) == [(1, "good", "done", 0), (2, "bad", "failed", 3)]
+    assert scene.other.run_ok("items", job).splitlines()[1].split()[:2] == ["2", "failed"]
     assert "start bad" in scene.other.run_ok("items", job, "--output", "2")
 
 
@@ -142,11 +153,9 @@ def test_calls_of_a_python_map(scene):
 import time, meshwit
 def work(name):
     print("start", name)
-    if name == "bad":
-        raise ValueError("no such sample")
     time.sleep(600 * (name == "never"))
 try:
-    list(meshwit.map(work, ["good", "never", "bad"]))
+    list(meshwit.map(work, ["good", "never"]))
 except meshwit.TaskError as error:
     print(error)
 """)
@@ -154,11 +163,22 @@ except meshwit.TaskError as error:
     job = await_job(scene.other, "calls.py")
     await_output(scene.other, job, 1, "start never")
     scene.requeue(job, 1)
-    assert "no such sample" in await_item(scene.other, job, 2, state="failed", input="work('bad')")["error"]
     scene.other.run_ok("items", job, "--skip", "1")
     scene.shell.finish(process)
     assert "skipped by d1" in scene.printed()
-    assert [item["state"] for _, item in sorted(list_items(scene.other, job).items())] == ["done", "skipped", "failed"]
+    assert [item["state"] for _, item in sorted(list_items(scene.other, job).items())] == ["done", "skipped"]
+
+
+def test_a_failed_call_is_listed_with_its_exception(scene):
+    (scene.shell.folder / "failing.py").write_text("""
+import meshwit
+def work(name):
+    raise ValueError("no such sample")
+list(meshwit.map(work, ["bad"]))
+""")
+    scene.shell(f"{sys.executable} failing.py", 1)
+    job = await_job(scene.other, "failing.py")
+    assert "no such sample" in await_item(scene.other, job, 0, state="failed", input="work('bad')")["error"]
 
 
 @pytest.mark.parametrize(
