@@ -515,9 +515,22 @@ def test_later_of_two_endings_wins(run, tmp_path: Path, monkeypatch):
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_all_peers_report_pause(order):
-    reported = [JobView(id="job", state="running"), JobView(id="job", state="paused")][::order]
-    assert [view.state for view in merge_views(reported[:1], reported[1:])] == ["paused"]
+@pytest.mark.parametrize(
+    ("reports", "expected"),
+    [
+        pytest.param([("a", "a", "paused"), ("b", "a", "running")], "paused", id="paused"),
+        pytest.param([("a", "a", "completed"), ("b", "a", "running")], "completed", id="the standby lacks the end"),
+        pytest.param([("a", "a", "failed"), ("b", "a", "failed"), ("c", "a", "running")], "failed", id="two standbys"),
+        pytest.param([("a", "a", "held"), ("b", "a", "running")], "held", id="the standby lacks the question"),
+        pytest.param([("a", "a", "running"), ("b", "a", "failed")], "running", id="resumed by its leader"),
+        pytest.param([("a", "a", "failed"), ("c", "b", "running")], "running", id="resumed by another peer"),
+        pytest.param([("a", "a", "interrupted"), ("b", "a", "running")], "running", id="about to be taken over"),
+        pytest.param([("a", "a", "running"), ("a", "a", "failed")], "running", id="peers with equal names"),
+    ],
+)
+def test_the_state_of_a_job_whose_peers_disagree(reports, expected, order):
+    views = [(reporter, JobView(id="job", leader=leader, state=state)) for reporter, leader, state in reports]
+    assert [view.state for view in merge_views(views[::order])] == [expected]
 
 
 def test_other_version_reports_finished_job(run):

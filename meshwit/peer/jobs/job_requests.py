@@ -376,8 +376,7 @@ class JobRequests:
 
     async def jobs(self, like: str = "") -> list[JobView]:
         """Jobs of the whole mesh, the newest first."""
-        remote = await self._remote_jobs.jobs(like)
-        return await self.known_jobs.listed(like, [view for _, view in remote])
+        return await self.known_jobs.listed(like, await self._remote_jobs.jobs(like))
 
     async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> JobRun:
         """Follow a job of the mesh."""

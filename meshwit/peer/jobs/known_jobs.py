@@ -47,6 +47,7 @@ VIEWS_MAX: Final = 256
 INTERRUPTED: Final = "interrupted"
 HELD: Final = "held"
 UNFINISHED: Final = ("running", "paused", INTERRUPTED, HELD)
+_STOPPED: Final = ("completed", "failed", "cancelled", HELD)
 
 
 class KnownJobs:
@@ -107,16 +108,17 @@ class KnownJobs:
             views[last] = msgspec.structs.replace(views[last], older=len(older))
         return [view for at, view in enumerate(views) if at not in older]
 
-    async def listed(self, like: str, others: list[JobView]) -> list[JobView]:
-        """The `views` with those of other peers, and for `like` with jobs that ended long ago."""
+    async def listed(self, like: str, reports: list[tuple[PeerId, JobView]]) -> list[JobView]:
+        """The `views` with those that other peers report, and for `like` with jobs that ended long ago."""
         like = like.strip()
         own = self.views(like)
         found, count = await self._find_past(like)
         ids = {view.id for view in own}  # a job that was resumed is remembered with its earlier end
         past = [view for view in found if view.id not in ids]
-        views = merge_views(own, [*others, *past])
+        named = [(self._name, view) for view in own] + [(self._name_of(peer), view) for peer, view in reports]
+        views = merge_views(named + [(self._name, view) for view in past])
         unlisted = count - (len(found) if like else VIEWS_MAX)
-        older = max([0, unlisted, *(view.older - len(past) for view in (*own, *others))])
+        older = max([0, unlisted, *(view.older - len(past) for _, view in named)])
         last = next((view for view in reversed(views) if view.state not in UNFINISHED), None)
         return [msgspec.structs.replace(view, older=older if view is last else 0) for view in views]
 
@@ -409,10 +411,18 @@ def _estimate_end(progress: Progressed, elapsed_s: float) -> dict[str, Any]:
     return counts | {name: max(0.0, time_s - passed_s) for name, time_s in times.items()}
 
 
-def merge_views(own: list[JobView], others: list[JobView]) -> list[JobView]:
-    """One view of each job, the newest first: the leader's, else one of a peer that knows how the job ended."""
+def merge_views(reports: list[tuple[str, JobView]]) -> list[JobView]:
+    """One view of each job, the newest first: the leader's, else one of a peer that knows how the job ended.
+
+    Args:
+        reports: each view, after the name of the peer that has reported it.
+    """
+    # A standby lists a job as running until the record of its end is on its disk, which can take seconds.
+    stopped = {(view.id, name) for name, view in reports if view.leader == name and view.state in _STOPPED}
     best: dict[str, JobView] = {}
-    for view in (*own, *others):
+    for name, view in reports:
+        if view.state == "running" and view.leader != name and (view.id, view.leader) in stopped:
+            continue
         earlier = best.get(view.id)
         if earlier is None or _rank(view) > _rank(earlier):
             best[view.id] = view

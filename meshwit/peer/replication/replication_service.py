@@ -63,6 +63,8 @@ GATHER_S: Final = 0.6
 """Wait before a job without a leader is resumed, so that other peers can send records that are missing here."""
 OFFERED_S: Final = 15.0
 """A job with `DeliveryTerms` waits for all of those, until none has arrived for this long."""
+STORING_END_S: Final = 30.0
+"""The longest wait for a slow disk before a job that has just ended is resumed."""
 EXPIRE_EVERY_S: Final = 60.0
 """An expired job stays in memory for up to this long."""
 SIZE_CHECK_ROUNDS: Final = 10
@@ -284,6 +286,8 @@ class ReplicationService:
             await self._handler.prepare(spec)
             self._handler.check_leadable(spec)
         await self.gather(job)
+        if plan is not None:
+            await self._await_stored_end(job)
         if job in self._recorder.logs or self.core.jobs.is_led(job):
             return False
         tracked = self.core.jobs.get(job)
@@ -293,7 +297,7 @@ class ReplicationService:
         basis: Versions | None = None
         reopens = tracked is not None and tracked.is_over
         if tracked is not None and reopens:
-            if plan is None or tracked.state is FailoverState.CLOSING:
+            if plan is None:
                 raise LookupError("it has ended")
             reopening = await self.stored_jobs.reopening(job, await plan())
             basis = tracked.versions | reopening.basis
@@ -314,6 +318,14 @@ class ReplicationService:
         self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))
         self._recorder.add(job, [PauseRecord(False, reopens), *decided])  # resuming also ends a pause
         return True
+
+    async def _await_stored_end(self, job: str) -> None:
+        """A job is listed as ended before its end is stored, but only a stored end can be reopened."""
+        deadline = self._loop.time() + STORING_END_S
+        while (tracked := self.core.jobs.get(job)) and tracked.is_storing_end:
+            if self._loop.time() >= deadline:
+                raise LookupError("it has ended, but a device is still storing that; try again later")
+            await asyncio.sleep(GATHER_S)
 
     async def gather(self, job: str) -> None:
         """Get the records that other peers have of a job without a leader."""

@@ -175,6 +175,12 @@ class TrackedJob:
         return self.outcome or self.rumoured_end
 
     @property
+    def is_storing_end(self) -> bool:
+        """True if it has ended, and the record of that is on its way to the disk of this peer or of its standbys."""
+        is_announced = self.state is FailoverState.STANDBY and self.rumoured_end not in (None, JobState.HELD)
+        return is_announced or self.state is FailoverState.CLOSING
+
+    @property
     def has_ended_elsewhere(self) -> bool:
         """True if a reachable peer has its end records, missing here due to a full disk or large files. Resuming
         would overwrite that outcome."""
