@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.jobs.item_requests import ask
 from tests.mesh.devices import wait_for
 from tests.portability import require_programs
 from tests.programs.hosts import Shell, separate_hosts
@@ -50,10 +51,12 @@ print(json.dumps([is_done_after_result(n) for n in range(15)]))
 def test_a_job_can_be_resumed_as_soon_as_it_is_cancelled(shell, hosts, place):
     leader, device = hosts[1][0], hosts[1][place]
     (shell.folder / "naps.wit").write_text(f"""Job:Naps{place}() {{
-        Grid.ForEach(seconds in [8, 8]) => Python.Call("time:sleep", [seconds]);
-        Return(42);
+        Grid.ForEach(seconds in [600, 600]) => Python.Call("time:sleep", [seconds]);
     }}""")
     job = shell("meshwit run naps.wit --detach").stdout.strip()
-    wait_for(lambda: leader.job(job)["standbys"], "the standby has the job")
+    wait_for(lambda: leader.job(job)["standbys"], "the job has a standby")
     leader.run_ok("cancel", job)
-    assert device.run_ok("resume", job, patience_s=120).strip() == "returned = 42"
+    wait_for(lambda: device.job(job)["state"] == "cancelled", "the end")
+    assert ask(device, f"jobs/{job}/resume") == job
+    wait_for(lambda: device.job(job)["state"] == "running", "the job runs again", device)
+    device.run_ok("cancel", job)

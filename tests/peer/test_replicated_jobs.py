@@ -506,6 +506,8 @@ def test_later_of_two_endings_wins(run, tmp_path: Path, monkeypatch):
         assert (await job.ends()).variables["zs"] == [100, None, 144]
         await until(lambda: not kept.replication._recorder.logs, "all of it is stored")
         second.touch()
+        with pytest.raises(PeerError, match="it has ended"):
+            await kept.resume(job.job.id, None, may_reopen=False)
         await kept.resume(job.job.id, None)
         await until(lambda: len(list(engine.leader_service.ended)) == 2, "it has ended again")
         known = engine.services.known_jobs.running(job.job.id)

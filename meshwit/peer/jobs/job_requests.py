@@ -422,12 +422,14 @@ class JobRequests:
         spec = await replicated.find_spec(job)
         self._check_takes_work()
         self._check_packages((spec and spec.software) or ())
+        may_reopen = True
         try:
             self.known_jobs.check_steering(self.known_jobs.ticket(job), "resume", self.engine.me, leads=True)
         except PeerError:  # any standby may continue a job that was only interrupted
             if again is not None or replicated.replication.is_over(job) or await self.needs_person(job):
                 raise
-        await replicated.resume(job, again, items)
+            may_reopen = False  # its end may yet arrive here
+        await replicated.resume(job, again, items, may_reopen=may_reopen)
         return job
 
     async def needs_person(self, job: str) -> bool:

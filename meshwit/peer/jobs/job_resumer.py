@@ -59,9 +59,9 @@ class JobResumer:
         self._scripts = scripts
         self._kept: dict[str, tuple[Term | None, PackedWork]] = {}
 
-    async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
+    async def resume(self, job: str, again: bool | None, items: Collection[int] | None, *, may_reopen: bool) -> None:
         """Resume a job. `again` reruns run-once work that may have run; False fails it. For a completed job, reruns
-        these `items`, or all skipped ones. Raises PeerError."""
+        these `items`, or all skipped ones. A job that has ended is refused unless `may_reopen`. Raises PeerError."""
         kept = PackedWork()
 
         async def plan() -> ResumePlan:
@@ -71,8 +71,9 @@ class JobResumer:
                 raise _repeat_error(job, made.repeated)
             return made
 
+        decisions = None if again is None else partial(_decisions, again)
         try:
-            if await self._replication.resume(job, None if again is None else partial(_decisions, again), plan=plan):
+            if await self._replication.resume(job, decisions, plan=plan if may_reopen else None):
                 self._kept[job] = self._replication.term(job), kept
         except CannotLeadError as reason:
             hint = f"resume it on one that can, or end it: meshwit cancel {job}"

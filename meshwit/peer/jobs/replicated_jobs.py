@@ -375,11 +375,13 @@ class ReplicatedJobs:
         """Whether a job would continue with other code here, which only a person may decide."""
         return spec.id not in self._upgraded and bool(list_other_builds(self._builds, spec.builds or {}))
 
-    async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
+    async def resume(
+        self, job: str, again: bool | None, items: Collection[int] | None = None, *, may_reopen: bool = True
+    ) -> None:
         """See `JobResumer.resume`. It accepts another build, such as one that fixes the job. Raises PeerError."""
         self._upgraded.add(job)
         try:
-            await self._resumer.resume(job, again, items)
+            await self._resumer.resume(job, again, items, may_reopen=may_reopen)
         except PeerError:
             self._upgraded.discard(job)
             raise

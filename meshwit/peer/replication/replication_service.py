@@ -285,9 +285,10 @@ class ReplicationService:
         if not to_end:
             await self._handler.prepare(spec)
             self._handler.check_leadable(spec)
-        await self.gather(job)
-        if plan is not None:
             await self._await_stored_end(job)
+        await self.gather(job)
+        if not to_end and self._is_storing_end(job):
+            raise LookupError("it has ended, but a device has not stored that yet: is its disk full or very slow?")
         if job in self._recorder.logs or self.core.jobs.is_led(job):
             return False
         tracked = self.core.jobs.get(job)
@@ -322,10 +323,11 @@ class ReplicationService:
     async def _await_stored_end(self, job: str) -> None:
         """A job is listed as ended before its end is stored, but only a stored end can be reopened."""
         deadline = self._loop.time() + STORING_END_S
-        while (tracked := self.core.jobs.get(job)) and tracked.is_storing_end:
-            if self._loop.time() >= deadline:
-                raise LookupError("it has ended, but a device is still storing that; try again later")
+        while self._is_storing_end(job) and self._loop.time() < deadline:
             await asyncio.sleep(GATHER_S)
+
+    def _is_storing_end(self, job: str) -> bool:
+        return (tracked := self.core.jobs.get(job)) is not None and tracked.is_storing_end
 
     async def gather(self, job: str) -> None:
         """Get the records that other peers have of a job without a leader."""
