@@ -44,8 +44,8 @@ class GatedScript:
         (self._gates / "40").touch()
 
     @contextlib.contextmanager
-    def ended_in_both_halves(self, job, *, restarts=False):
-        """Split the network, let both devices complete a job, and heal the split after the block.
+    def running_in_both_halves(self, job, *, restarts=False):
+        """Split the network, let both devices lead a job, and heal the split after the block.
 
         If the laptop `restarts` meanwhile, both halves reach the same epoch.
         """
@@ -58,13 +58,19 @@ class GatedScript:
                 mesh.laptop.up(*OPTIONS)
                 mesh.laptop.wait_until_up()
                 mesh.wait(job, lambda view: view["state"] == "running")
-            self.release()
-            mesh.wait_for_state(job, "completed", mesh.box)
-            mesh.wait_for_delivery(job)
             yield
         finally:
             mesh.laptop.host.run(["tc", "qdisc", "del", "dev", "eth0", "root"])
         wait_until_all_know(mesh.devices)
+
+    @contextlib.contextmanager
+    def ended_in_both_halves(self, job, *, restarts=False):
+        """Like `running_in_both_halves`, but both devices complete the job before the block."""
+        with self.running_in_both_halves(job, restarts=restarts):
+            self.release()
+            self.mesh.wait_for_state(job, "completed", self.mesh.box)
+            self.mesh.wait_for_delivery(job)
+            yield
 
     def await_notes(self, job):
         """Wait until the laptop's peer has delivered the other device's results by itself."""
@@ -139,6 +145,23 @@ def test_the_report_of_the_losing_half_is_named(mesh, restarts):
     assert arrived == {first: b"x", winner: b"x"} and first != winner
     script.assert_named(job, first)
     assert winner not in script.shell(f"meshwit status {job}").stdout
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["higher epoch", "same epoch"])
+@pytest.mark.parametrize(("lost", "won"), [("cancelled", "completed"), ("completed", "cancelled")])
+def test_both_halves_show_the_end_of_the_winner(mesh, lost, won, restarts):
+    script = GatedScript(mesh, TOTAL)
+    ends = [(mesh.laptop, lost), (mesh.box, won)]
+    with script.running_in_both_halves(job := script.detach(), restarts=restarts):
+        cancelling = mesh.laptop if lost == "cancelled" else mesh.box
+        cancelling.run("cancel", job)
+        mesh.wait_for_state(job, "cancelled", cancelling)
+        script.release()
+        for device, state in ends:
+            mesh.wait_for_state(job, state, device)
+    for device in mesh.devices:
+        mesh.wait(job, lambda view: (view["state"], view["leader"]) == (won, mesh.box.name), device)
+        assert json.loads(device.run("result", "--json", job).stdout)["state"] == won
 
 
 def test_a_scheduled_job_replaces_a_result_from_before_its_start(mesh):

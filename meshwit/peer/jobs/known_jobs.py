@@ -141,7 +141,7 @@ class KnownJobs:
     def _find_running(self, job: str) -> RunningJob | None:
         leader_service, job = self._leader_service, self.callers.stream(job)
         led = (*leader_service.jobs, *reversed(leader_service.ended))  # of a job that ended here twice, the later run
-        return next((each for each in led if each.id == job and not self._is_resumed(each)), None)
+        return next((each for each in led if each.id == job and not self._is_superseded(each)), None)
 
     def leader(self, job: str) -> PeerId | None:
         """Leader of the highest known term of a job."""
@@ -287,17 +287,20 @@ class KnownJobs:
         return log.encode_history()
 
     def _is_job(self, job: RunningJob) -> bool:
-        return isinstance(job.leader, ScriptLeader) and not self._is_resumed(job)
+        return isinstance(job.leader, ScriptLeader) and not self._is_superseded(job)
 
     def _tracked(self, job: str) -> TrackedJob | None:
         return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
 
-    def _is_resumed(self, job: RunningJob) -> bool:
-        """True if a job that finished or was held here has been resumed on any peer."""
+    def _is_superseded(self, job: RunningJob) -> bool:
+        """True if a job that finished or was held here has been resumed on any peer, or overruled by another leader."""
         tracked, state = self._tracked(job.id), job.leader.state
         if tracked is None or state is JobState.RUNNING:
             return False
-        return tracked.outcome is not JobState.HELD if state is JobState.HELD else tracked.term.epoch > job.epoch
+        if state is JobState.HELD:
+            return tracked.outcome is not JobState.HELD
+        # Both halves of a split network can reach the same epoch.
+        return tracked.term.epoch >= job.epoch and tracked.term.log != (job.epoch, self._me)
 
     def _view(self, job: RunningJob) -> JobView:
         state = job.leader.state
