@@ -183,6 +183,8 @@ class Context:
         parts = path.split("/")
         if not self._first or "\\" in path or ":" in path or any(not part.strip(". ") for part in parts):
             return None
+        if self.stand_in and not self.stand_in.reads_paths_alike:
+            return None
         name = self._first[:-1]
         try:
             for part in parts:
@@ -196,6 +198,12 @@ class Context:
         if is_recent and self.find_own_version(Path(name)):
             return None
         return (name, found.st_size) if stat.S_ISREG(found.st_mode) and not may_be_unsent else None
+
+    @property
+    def separator(self) -> str:
+        """What separates the parts of a script's paths, besides `/`."""
+        system = self.stand_in and self.stand_in.traits.system
+        return os.sep if not system else "\\" if system == "windows" else "/"
 
     @property
     def author(self) -> Author | None:
@@ -219,7 +227,7 @@ class Context:
             raise PermissionError(
                 "this device allows no folder: its owner names them with `--root FOLDER`, or on the page"
             )
-        real = _real_path(os.path.join(self.roots[0], path))
+        real = _real_path(os.path.join(self.roots[0], self.stand_in.translate(path) if self.stand_in else path))
         full = Path(real)
         self.require_sent(full, with_contents=True)
         if real.startswith(self._first) or any(full.is_relative_to(root) for root in self.roots):

@@ -33,7 +33,7 @@ from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.live_paths import LivePaths, resolve_live_paths
 from meshwit.workspace.path_kinds import PathRoots, find_roots
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, ignores_case
 
 if TYPE_CHECKING:
     from meshwit.workspace.ahead import manifest
@@ -305,6 +305,8 @@ class CallerFolder:
             caller_programs=b"/".join(sorted(list_programs(self.search_path))),
             folder_variables={os.fsencode(name): list(map(os.fsencode, entries)) for name, entries in found.items()},
             top_names=top_names,
+            system=SYSTEM.name,
+            ignores_case=ignores_case(self.folder),
         )
 
     def _find_needs(self, command: str, values: Sequence[str], options: CommandOptions) -> CommandNeeds:

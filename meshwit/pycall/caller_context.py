@@ -13,6 +13,7 @@ import msgspec
 
 from meshwit.environments.descriptions import CallerPython, PackagePin
 from meshwit.lazy import lazy_pattern
+from meshwit.pycall.caller_system import CallerSystem
 from meshwit.workspace.file_view.availability import CallerView
 from meshwit.workspace.file_view.view_variables import select_shared
 
@@ -117,11 +118,15 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """The file for their `CallReport`s, beside the change log of its map."""
     compares_code: bool = False
     """It knows `InputKind.CODE`. Callers up to version 0.1.2 compare modules by their bytes."""
+    system: CallerSystem | None = None
+    """None if the caller or a peer on the way has a version up to 0.1.3."""
 
     def by_name_only(self) -> CallerContext:
-        """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
+        """The context for a device that runs only allowed functions: it reveals only the caller's kind of system."""
         tenant = self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant
-        return CallerContext(tenant, separate_stderr=self.separate_stderr, temporary_identity=self.temporary_identity)
+        return CallerContext(
+            tenant, separate_stderr=self.separate_stderr, temporary_identity=self.temporary_identity, system=self.system
+        )
 
     def in_view(self) -> CallerContext:
         """The context for a device of the same owner that runs the caller's own Python in a view."""

@@ -22,8 +22,9 @@ from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.workspace.listed_names import ListedNames
 from meshwit.workspace.path_kinds import PathKinds
-from meshwit.workspace.paths import display_path, join_inside
+from meshwit.workspace.paths import check_inside, display_path, join_inside
 
 if TYPE_CHECKING:
     from meshwit.workspace.ahead.call_changes import CallChanges
@@ -33,6 +34,8 @@ SENT_BYTES_MAX: Final = 2 * 10**9
 LISTED_BYTES_MAX: Final = 256 * 10**6
 """The size limit of the files in a folder that a call lists, which it may never read."""
 LISTED_FILES_MAX: Final = 20_000
+_PLAIN_PATTERNS: Final = bytes.maketrans(b"*?", b"__")
+"""Windows allows these characters in no name, but native libraries take paths that are patterns."""
 
 
 class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
@@ -70,7 +73,17 @@ class Commit(msgspec.Struct, frozen=True, tag=2):
     """The label in the names of conflicting files, if the task cannot be repeated. With None, a conflict is refused."""
 
 
-FolderQuery: TypeAlias = Describe | Read | Commit
+class Spell(msgspec.Struct, frozen=True, tag=3):
+    """Asks how the folder lists paths that a caller on this system may write in any letter case.
+
+    Only a leader that has passed on `CallerContext.system` gets this query.
+    """
+
+    paths: list[bytes]
+    system_name: str
+
+
+FolderQuery: TypeAlias = Describe | Read | Commit | Spell
 
 
 class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -83,6 +96,10 @@ class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     append_only: list[bytes] = []
     locations: list[Location] = []
     """The result of a `Locate` query."""
+    spellings: list[bytes] = []
+    """The result of a `Spell` query."""
+    orders: dict[bytes, list[bytes]] = {}
+    """The names in each `listed` folder, in the order of the caller's disk."""
 
 
 def stored_contents(entries: Entries) -> list[tuple[str, int]]:
@@ -115,6 +132,7 @@ class ServedFolder:
         self._destination = Destination(folder, store, job or uuid.uuid4().hex[:16], title)
         self._destination.note_work_in_place()  # calls on the caller's device use the folder itself
         self._reader: FolderSnapshot | None = None
+        self._names: ListedNames | None = None
 
     def answer(self, query: FolderQuery, item: int | None = None) -> FolderAnswer:
         """Answer the query of an item's call. This never raises."""
@@ -122,6 +140,8 @@ class ServedFolder:
             if isinstance(query, Describe):
                 with FOLDER_LOCK:
                     return self._describe(query)
+            if isinstance(query, Spell):
+                return self._spell(query)
             return self._read(query) if isinstance(query, Read) else self._commit(query, item)
         except NotPortableError as reason:
             return FolderAnswer(refusal=display_path(os.fsencode(f"it {reason}")))
@@ -146,7 +166,22 @@ class ServedFolder:
         if len(entries) > LISTED_FILES_MAX or sum(each.size for each in entries.values()) > limit:
             raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
         program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
-        return FolderAnswer(entries, program=program, append_only=list(map(os.fsencode, needs.append_only)))
+        orders = {} if self._stand_in else {os.fsencode(path): self._list_in_order(path, entries) for path in listed}
+        append_only = list(map(os.fsencode, needs.append_only))
+        return FolderAnswer(entries, program=program, append_only=append_only, orders=orders)
+
+    def _list_in_order(self, folder: str, entries: Entries) -> list[bytes]:
+        prefix = b"" if folder == "." else os.fsencode(folder) + b"/"
+        try:
+            return [name for name in os.listdir(os.fsencode(self._folder / folder)) if prefix + name in entries]
+        except OSError:
+            return []
+
+    def _spell(self, query: Spell) -> FolderAnswer:
+        self._names = self._names or ListedNames(self._folder, query.system_name, imitates=bool(self._stand_in))
+        for path in query.paths:
+            check_inside(path.translate(_PLAIN_PATTERNS))
+        return FolderAnswer(spellings=[os.fsencode(self._names.spell(os.fsdecode(path))) for path in query.paths])
 
     def _read(self, query: Read) -> FolderAnswer:
         self._reader = self._reader or FolderSnapshot(self._folder, self._store, with_small_files=False)

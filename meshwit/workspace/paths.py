@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import posixpath
 import re
@@ -76,10 +77,13 @@ def listed_spelling(folder: Path, path: bytes) -> bytes:
 
 
 def ignores_case(folder: Path) -> bool:
-    """Whether a folder finds its entries under other spellings; False if no entry has a letter. Raises OSError."""
-    names = set(os.listdir(folder))
-    other = next((name.swapcase() for name in names if name.isascii() and name.swapcase() not in names), "")
-    return bool(other) and os.path.lexists(folder / other)
+    """Whether a folder finds its entries under other spellings. If none has a letter, its own name is tried."""
+    with contextlib.suppress(OSError), os.scandir(folder) as entries:
+        for path in itertools.chain(map(Path, entries), (folder, *folder.parents)):
+            if path.name.isascii() and (other := path.name.swapcase()) != path.name:
+                # Some disks give each spelling its own inode, so only a listing tells one file from two.
+                return os.path.lexists(path.with_name(other)) and not {path.name, other} <= {*os.listdir(path.parent)}
+    return False
 
 
 def fold_name(name: str) -> str:

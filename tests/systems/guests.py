@@ -54,6 +54,8 @@ class Guest(Device):
         super().__init__(host, folder, name)
         self.account = Account()  # the emulated systems are installed for root
         self.import_paths = [ROOT]
+        self.documents = folder / "documents"
+        """A place for its owner's work, whose path means nothing on the other devices."""
 
     def path(self, path: Path) -> str:
         """A path of this machine, as the device names it."""
@@ -143,6 +145,7 @@ class WindowsGuest(Guest):
         self._built = build_folder("windows")
         self.python = str(self._built / "python")
         self._prefix = folder / "wine"
+        self.documents = self._prefix / "drive_c" / "Documents"
         self._has_power = False
         self._watcher: threading.Thread | None = None
         shared = shutil.ignore_patterns("windows", "wineserver", "com?")

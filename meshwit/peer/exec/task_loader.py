@@ -48,6 +48,7 @@ from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.call_loading import CallLoading
 from meshwit.pycall.worker.breakpoints import explain_breakpoint
 from meshwit.pycall.worker.caller_settings import CallerSettings
+from meshwit.pycall.worker.conventions.adoption import Conventions
 from meshwit.pycall.worker.dropped_variables import watch_variables
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_effects import ImportEffects
@@ -95,6 +96,7 @@ class WorkerEnvironment(Codec):
         self._code = LoadedCode()
         self._multiprocessing: TaskMultiprocessing | None = None
         self._settings = CallerSettings()
+        self._conventions = Conventions()
         self.import_effects = ImportEffects()
         self._variables = dict(os.environ)
         self._gpu_variables: dict[str, str] = {}
@@ -130,9 +132,13 @@ class WorkerEnvironment(Codec):
         if calling.get("traces_inputs") and self.inputs is None:
             self.inputs = input_watch.InputWatch(self._stores, self._scratch)
         self._use_folders(calling)
+        if calling.get("system"):
+            self._conventions.follow(calling["system"], self.foreign_files)
         PACKAGE_WATCH.adopt(calling, self.packages_loaded)
         if self._multiprocessing is None:
-            self._multiprocessing = TaskMultiprocessing(calling.get("authkey", b""), self.foreign_files)
+            self._multiprocessing = TaskMultiprocessing(
+                calling.get("authkey", b""), self.foreign_files, self._conventions
+            )
         if not self._tenant:  # settings and the initializer may import libraries
             THREADS.limit_fixed_pools(cores)
             sys.breakpointhook = explain_breakpoint

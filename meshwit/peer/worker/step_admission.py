@@ -306,7 +306,8 @@ class StepAdmission:
 
 def _describe_calling(calling: CallerContext) -> dict[str, Any]:
     fields = msgspec.structs.asdict(calling) | {"view": None}
-    return fields | {name: msgspec.to_builtins(fields[name]) for name in ("python", "source_packages", "imports")}
+    structured = "python", "source_packages", "imports", "system"
+    return fields | {name: msgspec.to_builtins(fields[name]) for name in structured}
 
 
 def _outline(header: Buffer) -> object:

@@ -64,7 +64,7 @@ def move(context: Context, path: str, target: str) -> str:
 
 
 def _move(context: Context, path: str, target: str) -> str:
-    there = _place(context, PurePath(path).name, target)
+    there = _place(context, _name_of(context, path), target)
     if context.led_on and there.is_file() and not resolve_inside(context, path).exists():
         warn(
             "already-done",
@@ -75,6 +75,8 @@ def _move(context: Context, path: str, target: str) -> str:
     if there.exists() and there.samefile(source):
         is_alike = compose_unicode(there.name).casefold() == compose_unicode(source.name).casefold()
         if is_alike and there.parent.samefile(source.parent):
+            typed = _name_of(context, target)  # resolving the target may have given it the case of the existing file
+            there = there.with_name(typed) if typed.casefold() == there.name.casefold() else there
             if there.name != source.name:  # `a.JPG` to `a.jpg`
                 files.move(source, there)
                 return shown_path(context, there)
@@ -104,18 +106,22 @@ def delete(context: Context, path: str) -> None:
 
 def _own_entry(context: Context, path: str) -> Path:
     """The file with exactly that name. Links are rejected: their target may be needed or stored elsewhere."""
-    name = PurePath(path).name
+    name, folder = _name_of(context, path), PurePath(path.replace(context.separator, "/")).parent
     file = existing_file(context, path, FileAccess.CHECK)
-    entry = resolve_inside(context, str(PurePath(path).parent)) / name
+    entry = resolve_inside(context, str(folder)) / name
     if entry.is_symlink():
         raise ValueError(f'"{path}" is a link: name the file itself, {file}')
     return entry if entry.exists() else file  # the name may be normalized differently
 
 
+def _name_of(context: Context, path: str) -> str:
+    return PurePath(path.replace(context.separator, "/")).name
+
+
 def _place(context: Context, name: str, target: str) -> Path:
     """The path of a file of that name at a target, which may be a folder."""
     place = resolve_inside(context, target)
-    return place / name if target.endswith(("/", os.sep)) or place.is_dir() else place
+    return place / name if target.endswith(("/", context.separator)) or place.is_dir() else place
 
 
 @contextmanager

@@ -106,7 +106,7 @@ def write_file(context: Context, path: str, fill: Callable[[BinaryIO], object]) 
         OSError: the path leads through a file, or the disk refuses it. An existing file stays as it was.
     """
     file = resolve_inside(context, path)
-    if path.endswith(("/", os.sep)) or file.is_dir():
+    if path.endswith(("/", context.separator)) or file.is_dir():
         raise ValueError(f'"{path}" is a folder: the name of a file is needed')
     make_folder(context, path, file)
     try:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from meshwit.files.access_log import FileAccess
 from meshwit.files.overwrite_protection import FileStore
+from meshwit.files.received_files import UnsentPathError
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import compose_unicode, resolve_inside
@@ -58,7 +59,9 @@ def matching_files(context: Context, pattern: str) -> list[str]:
 
 def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
     found: set[str] = set()
-    for one in _paths_in(pattern):
+    if walk.context.stand_in and re.match(r"[A-Za-z]:[/\\]|[/\\]", pattern) and not Path(pattern).is_absolute():
+        raise UnsentPathError(pattern)  # it is absolute on the submitter's system
+    for one in _paths_in(pattern.replace(walk.context.separator, "/")):
         written, folder, rest = walk.start_of(one) if Path(one).is_absolute() else ("", root, one)
         prefix, parts = len(os.path.join(folder, "")), _pattern_parts(rest)
         if parts[0] == "~" and not written and not (root / "~").exists():

@@ -25,6 +25,7 @@ from meshwit.pycall.caller_state.module_edits import AUTORELOAD, GONE, ModuleEdi
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
 from meshwit.pycall.caller_state.watched_names import WatchedNames
+from meshwit.pycall.caller_system import describe_system
 from meshwit.pycall.function_calls import pack_initializer
 from meshwit.system import SYSTEM
 
@@ -181,6 +182,7 @@ def capture_context(
         authkey=bytes(multiprocessing.current_process().authkey),
         imports=MAIN_IMPORTS.current(),
         umask=SYSTEM.poll_umask(),
+        system=describe_system(folder),
     )
 
 

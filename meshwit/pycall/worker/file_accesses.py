@@ -8,22 +8,29 @@ import os
 import posixpath
 import re
 import shlex
+import shutil
 import sys
 import threading
-from collections.abc import Iterator
-from functools import lru_cache, partial
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property, lru_cache, partial
 from itertools import islice
 from types import CodeType
 from typing import Any, Final
 
 from meshwit.blob import BlobSource
+from meshwit.pycall.caller_system import CallerSystem
 from meshwit.pycall.folder_queries import Locate, Location, UserFolder
 from meshwit.pycall.served_folder import Describe
 from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
+from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.system import SYSTEM
 from meshwit.workspace.copies.folder_copy import Workspace
+from meshwit.workspace.listed_names import sort_like
+from meshwit.workspace.paths import check_inside, ignores_case
 
 _WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
+_LOOKING: Final = frozenset({"", "os.listdir", "os.scandir"})
+_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 _NOT_MIRRORED: Final = {
     "sqlite3.connect": "it is a database",
     "os.chdir": "it becomes the current folder",
@@ -31,6 +38,7 @@ _NOT_MIRRORED: Final = {
     "os.chown": "its owner changes",
 }
 _FILE_NAME: Final = re.compile(r"[\w][\w ./+=-]{0,250}\.[A-Za-z]\w{0,7}")
+_PLAIN_COMMAND: Final = re.compile(r' *[\w./"][\w ./:=,+@"-]*')
 _MENTIONS_MAX: Final = 64
 
 
@@ -39,10 +47,12 @@ class FileAccesses:
 
     Attributes:
         access: for the running call; None if its caller's folder is not available.
+        system: that of the caller, if it has sent it.
     """
 
     def __init__(self, workspace: Workspace, store: BlobSource) -> None:
         self.access: FolderAccess | None = None
+        self.system: CallerSystem | None = None
         self._workspace, self.store = workspace, store
         self._mirror: FolderMirror | None = None
         self._lock = threading.RLock()
@@ -60,27 +70,54 @@ class FileAccesses:
         return bool(self._mirror and self._mirror.written)
 
     def use(self, path: str, event: str, arguments: tuple[Any, ...]) -> None:
-        """Prepare a relative path for the operation of an audit event."""
-        name = os.fsencode(path.replace(os.sep, "/"))
+        """Prepare a relative path for the operation of an audit event. That must fail on OtherCaseError."""
         if event in _NOT_MIRRORED:
             raise ValueError(_NOT_MIRRORED[event])
+        if event == "glob.glob":  # it goes on to list folders, which raises further events
+            return
+        name, is_native = _encode(path), event == "open" and arguments[1:] == (None, 0)  # see `native_files`
+        if name != b"." and not is_native:
+            check_inside(name)  # Windows would take `12:30.txt` for a stream of the file `12`, and `nul` for a device
         with self._use_mirror() as mirror:
+            try:
+                name = mirror.spell(name)
+            except OtherCaseError:
+                if event.startswith("pathlib."):  # its listing follows, and finds nothing
+                    return
+                if event in _LOOKING or (event == "open" and not (is_native or arguments[2] & _WRITE_FLAGS)):
+                    raise
+                raise ValueError("this device cannot hold it beside a name that differs only in case") from None
             if event in ("os.listdir", "os.scandir", "os.rmdir"):
                 mirror.fetch(Describe(listed=[name]))
             elif event.startswith("pathlib."):  # newer Pythons match literal parts without an event
                 pattern = ("**/" if event.endswith("rglob") else "") + os.fspath(arguments[1])
                 mirror.fetch(Describe(patterns=[posixpath.normpath(glob.escape(name) + b"/" + os.fsencode(pattern))]))
-            elif event in _WHOLE_TREES or (event == "open" and arguments[1:] == (None, 0)):  # see `native_files`
+            elif event in _WHOLE_TREES or is_native:
                 mirror.fetch(Describe(named=[name], patterns=[name] if glob.has_magic(name) else []))
                 mirror.may_hold_files = True
             elif event == "open":
                 self._open(mirror, name, arguments[2])
-            elif event != "glob.glob":
+            else:
                 mirror.need(name)
+
+    def spell(self, path: str) -> str:
+        """A relative path as the copy spells the file that it means."""
+        if not (self.system and self.system.ignores_case):
+            return path
+        with self._use_mirror() as mirror:
+            return os.fsdecode(mirror.spell(_encode(path))).replace("/", os.sep)
+
+    def sort_listing(self, folder: str, names: Sequence[str]) -> list[str]:
+        """The names of a relative folder that the call has just listed, in the caller's order."""
+        assert self.system is not None
+        listed = self._mirror.orders.get(_encode(folder), ()) if self._mirror and names else ()
+        return sort_like(names, list(map(os.fsdecode, listed)), self.system.name)
 
     def start(self, words: list[str], folder: str) -> None:
         """Prepare for a program that starts in a relative folder. Its absolute paths have been checked."""
         is_shell = len(words) >= 3 and words[1] == "-c" and os.path.basename(words[0]) in ("sh", "bash")
+        if is_shell and self.system and self.system.is_windows and not _means_the_same_to_cmd(words[2]):
+            raise ValueError("its command is written for the shell of Windows")
         command = shlex.join("true" if os.path.isabs(each) else each for each in words)
         command = (words[2] if is_shell else command).replace(sys.executable, "true")
         command = command.replace(os.fspath(self._workspace.folder), ".")
@@ -91,7 +128,7 @@ class FileAccesses:
                 Describe(command=os.fsencode(command if folder == "." else f"cd {shlex.quote(folder)}; {command}"))
             )
 
-    def prefetch_named(self, function: object, arguments: tuple[Any, ...]) -> None:
+    def prefetch_named(self, function: object, arguments: tuple[Any, ...], to_device: Callable[[str], str]) -> None:
         """Fetch the files that a function or its arguments name, for native code whose accesses cannot be seen."""
         values = list(arguments[:_MENTIONS_MAX])
         while isinstance(function, partial):
@@ -99,9 +136,10 @@ class FileAccesses:
             function = function.func
         if isinstance(code := getattr(function, "__code__", None), CodeType):
             values += _named_in(code)
-        if names := [name for each in values if isinstance(each, str | os.PathLike) and (name := _file_name(each))]:
-            with self._use_mirror() as mirror, contextlib.suppress(ValueError):
-                mirror.prefetch(map(os.fsencode, names))
+        texts = (to_device(str(each)) for each in values if isinstance(each, str | os.PathLike))
+        if names := list(filter(None, map(_file_name, texts))):
+            with self._use_mirror() as mirror, contextlib.suppress(ValueError, OtherCaseError):
+                mirror.prefetch(list(map(os.fsencode, names)))
 
     def locate(self, path: str, folder: UserFolder, relative: str) -> list[Location]:
         """Ask for a path outside the folder; an older peer gives no answer."""
@@ -133,16 +171,31 @@ class FileAccesses:
             mirror.written.add(name)
             mirror.may_hold_files = True
 
+    @cached_property
+    def _ignores_case(self) -> bool:
+        return ignores_case(self._workspace.folder.parent)
+
     @contextlib.contextmanager
     def _use_mirror(self) -> Iterator[FolderMirror]:
         assert self.access is not None
         with self._lock:
             self._busy_thread = threading.get_ident()
             try:
-                self._mirror = self._mirror or FolderMirror(self._workspace, self.store, self.access)
+                self._mirror = self._mirror or FolderMirror(
+                    self._workspace, self.store, self.access, self.system, ignores_case=self._ignores_case
+                )
                 yield self._mirror
             finally:
                 self._busy_thread = 0
+
+
+def _encode(path: str) -> bytes:
+    return os.fsencode(path.replace(os.sep, "/"))
+
+
+def _means_the_same_to_cmd(command: str) -> bool:
+    """Whether `sh` and `cmd.exe` read a command alike: it has only plain words, and starts an installed program."""
+    return bool(_PLAIN_COMMAND.fullmatch(command) and shutil.which(shlex.split(command)[0]))
 
 
 def _running_children() -> set[int]:
@@ -150,8 +203,8 @@ def _running_children() -> set[int]:
     return set(SYSTEM.children(pid) if SYSTEM.lists_children else (each.pid for each in SYSTEM.descendants(pid)))
 
 
-def _file_name(value: object) -> str:
-    text = str(value).removeprefix("./")
+def _file_name(text: str) -> str:
+    text = text.replace(os.sep, "/").removeprefix("./")
     return text if _FILE_NAME.fullmatch(text) and posixpath.normpath(text) == text else ""
 
 

@@ -20,7 +20,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
 from itertools import dropwhile
@@ -34,9 +34,11 @@ from meshwit.files.unpacked_modules import ABOVE
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
 from meshwit.outcome import PickledError
+from meshwit.pycall.caller_system import CallerSystem
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
 from meshwit.pycall.worker.running_task import RunningTask
@@ -82,6 +84,7 @@ _PATHS_IN: Final[dict[str, int]] = {
     "sqlite3.connect": 1,
     "shutil.rmtree": 1,
     "os.fwalk": 1,
+    "_winapi.CopyFile2": 2,
 }
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
@@ -111,6 +114,8 @@ _SYSTEM: Final = (
 )
 _INNER: Final = frozenset({"os", "posixpath", "ntpath", "genericpath", "pathlib", "glob", "subprocess", "io", "shutil"})
 """Modules and packages through which functions ask for files."""
+_WRAPPING: Final = (__name__, f"{__package__}.input_watch", f"{__package__}.conventions.")
+"""Our modules that wrap Python's file functions."""
 _OF_PYTHON: Final = frozenset(
     {
         "linecache",
@@ -187,6 +192,7 @@ class ForeignFiles:
         """Threads within `outside`, whose own file accesses do not count."""
         self._made_now: list[str] = []
         self._refused = ""
+        self._to_device: Callable[[str], str] = str
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = self._is_initializing = False
         self._task_thread: tuple[int, int] | None = os.getpid(), threading.get_ident()
@@ -197,10 +203,10 @@ class ForeignFiles:
         native_files.install()
         sys.addaudithook(self._audit)
         for name in ("stat", "lstat", "access", "readlink"):
-            setattr(os, name, self._wrap(getattr(os, name)))
+            setattr(os, name, self._wrap(getattr(os, name), is_test=name == "access"))
         for name in ("exists", "lexists", "isfile", "isdir", "islink"):
             if isinstance(call := getattr(os.path, name), BuiltinFunctionType):  # on Windows they bypass `os.stat`
-                setattr(os.path, name, self._wrap(call))
+                setattr(os.path, name, self._wrap(call, is_test=True))
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling it in a child of the worker process watches that child for its whole life."""
@@ -214,6 +220,42 @@ class ForeignFiles:
     def allow(self, local_paths: Iterable[bytes]) -> None:
         """Let calls use these paths of this device."""
         self._needed = (*self._needed, *(os.path.join(os.fsdecode(path), "") for path in local_paths))
+
+    def follow(self, system: CallerSystem, to_device: Callable[[str], str]) -> None:
+        """Read paths as the caller's system does. `to_device` converts their separators."""
+        self._to_device = to_device
+        if self._files:
+            self._files.system = system
+
+    def spell(self, path: str) -> str:
+        """The path on this device of the file that a call means. Raises ForeignFileError."""
+        if self.is_busy:
+            return path
+        path = self._to_device(path)
+        if not (found := self._find_callers(path)):
+            return path
+        files, relative = found
+        try:
+            spelled = files.spell(relative)
+        except (OSError, ValueError) as reason:
+            self._refuse(_file_reason(f"{relative}: {reason}"))
+        return path if spelled == relative else self._folder + spelled if os.path.isabs(path) else spelled
+
+    def check_target(self, path: str) -> None:
+        """Refuse a new name that only differs in case from an existing one. The copy would keep the old spelling."""
+        if os.path.basename(self.spell(path)) != os.path.basename(path):
+            self._refuse(_file_reason(f"{path}: it changes the letter case of a name"))
+
+    def sort_listing(self, path: str, names: Sequence[str]) -> list[str] | None:
+        """The names in a folder, in the order of the caller's disk; None for a folder of this device."""
+        found = None if self.is_busy else self._find_callers(path)
+        return found and found[0].sort_listing(found[1], names)
+
+    def _find_callers(self, path: str) -> tuple[FileAccesses, str] | None:
+        """The caller's folder and the path within it, if the running call means one of its files."""
+        files = self._active_mirror() if self._calls and not _is_no_file(path) else None
+        relative = self._relative(path) if files else ""
+        return (files, relative) if files and relative and not asks_for_itself() else None
 
     def await_refusals(self) -> None:
         """Abandon the running call once another thread or a child is refused. Blocks for ever."""
@@ -347,7 +389,7 @@ class ForeignFiles:
         elif event == CALL_BEGINS:
             PACKAGE_WATCH.expect(arguments[0])
             if files := self._active_mirror():
-                files.prefetch_named(*arguments)
+                files.prefetch_named(arguments[0], arguments[1], self._to_device)
         elif event in _COORDINATING and arguments[0] != -1 and self._files and self._files.has_written:
             self._refuse(_file_reason("that it locks, or maps for writing"))
 
@@ -360,10 +402,15 @@ class ForeignFiles:
             threading.Event().wait()
         raise ForeignFileError(reason)
 
-    def _wrap(self, call: Callable[..., Any]) -> Callable[..., Any]:
+    def _wrap(self, call: Callable[..., Any], *, is_test: bool) -> Callable[..., Any]:
         def asked(path: Any, *arguments: Any, **named: Any) -> Any:
             if self._calls and not (self._files and self._files.is_busy) and not self._is_probe_of_import():
-                self._check(path)
+                try:
+                    self._check(path)
+                except OtherCaseError:
+                    if is_test:
+                        return False
+                    raise
             return call(path, *arguments, **named)
 
         return asked
@@ -372,8 +419,7 @@ class ForeignFiles:
         """Fetch one of the caller's files, or raise ForeignFileError."""
         if not isinstance(given, str | bytes | os.PathLike):
             return  # a file descriptor
-        path = os.fsdecode(given)
-        if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
+        if _is_no_file(path := self._to_device(os.fsdecode(given))):
             return
         if self._deciding and threading.get_ident() in self._deciding:
             return
@@ -381,6 +427,8 @@ class ForeignFiles:
             try:
                 if not asks_for_itself():
                     files.use(relative, event, arguments)
+            except OtherCaseError:
+                raise
             except (OSError, ValueError) as reason:
                 self._refuse(_file_reason(f"{relative}: {reason}"))
         elif not asks_for_itself() and self._is_foreign(path, event, arguments):
@@ -445,6 +493,10 @@ class ForeignFiles:
         return True
 
 
+def _is_no_file(path: str) -> bool:
+    return path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">")  # a SyntaxError opens `<string>`
+
+
 def _asking_code() -> CodeType | None:
     """The innermost running code outside of this module and Python's file functions."""
     frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
@@ -452,7 +504,7 @@ def _asking_code() -> CodeType | None:
 
 
 def _is_inner(module: str) -> bool:
-    return module in (__name__, f"{__package__}.input_watch") or module.partition(".")[0] in _INNER
+    return module.startswith(_WRAPPING) or module.partition(".")[0] in _INNER
 
 
 def _path_use(path: str, event: str, arguments: tuple[Any, ...], *, is_by_program: bool) -> PathUse:
@@ -497,8 +549,8 @@ def asks_for_itself() -> bool:
 
 @lru_cache(1)
 def _network_folders() -> tuple[str, ...]:
-    """Mount points of network drives."""
-    return ("\\\\", "//", *list_network_mounts())
+    """Mount points of network drives. Only Windows reaches a server by its name."""
+    return (*(["\\\\"] if os.sep == "\\" else []), *list_network_mounts())
 
 
 use_released_name(__name__)

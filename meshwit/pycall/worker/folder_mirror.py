@@ -6,11 +6,12 @@ it can be abandoned at any point, and repeated on the caller's device.
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Sequence
 from functools import cached_property
 from typing import Final
 
@@ -18,9 +19,11 @@ import msgspec
 
 from meshwit.blob import BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.pycall.caller_system import CallerSystem
 from meshwit.pycall.folder_queries import CallQuery, Conclude
 from meshwit.pycall.local_connection import LocalConnection
-from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read
+from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read, Spell
+from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
@@ -71,9 +74,20 @@ class FolderMirror:
     Attributes:
         written: the paths that the call has opened for writing through Python.
         may_hold_files: it has done so, or native code has opened a file.
+        orders: the names in the folders that it has listed, in the order of the caller's disk.
     """
 
-    def __init__(self, workspace: Workspace, store: BlobSource, access: FolderAccess) -> None:
+    def __init__(
+        self,
+        workspace: Workspace,
+        store: BlobSource,
+        access: FolderAccess,
+        system: CallerSystem | None = None,
+        *,
+        ignores_case: bool = False,
+    ) -> None:
+        """`ignores_case` describes the disk of the workspace."""
+        self.orders: dict[bytes, list[bytes]] = {}
         self.written: set[bytes] = set()
         self.may_hold_files = False
         self._workspace, self._store, self._access = workspace, store, access
@@ -81,6 +95,31 @@ class FolderMirror:
         self._appended: set[bytes] = set()
         self._tails: set[bytes] = set()
         """Files of which only the new end is here."""
+        self._spellings: CallSpellings | None = None
+        self._caller_ignores_case = bool(system and system.ignores_case)
+        if system is not None and (system.ignores_case or ignores_case):
+            self._spellings = CallSpellings(
+                workspace.folder, system, lambda paths: access.ask(Spell(paths, system.name)).spellings
+            )
+            self._spellings.note_present(() if system.ignores_case else workspace.entries())
+
+    def spell(self, path: bytes) -> bytes:
+        """The path in the copy that means what this one does on the caller's disk. Also raises OtherCaseError."""
+        if self._spellings is None:
+            return path
+        if self._caller_ignores_case:
+            spelled = self._spellings.resolve(path)
+            if spelled != path and self._is_removed(spelled):
+                raise ValueError("it has removed that file, and names it in another letter case")
+            return spelled
+        if (twin := self._spellings.find_confusable(path)) and twin not in self._checked_at:
+            left = (each for each in self._workspace.entries() if (each + b"/").startswith(twin + b"/"))
+            self._workspace.update(dict.fromkeys(left, PathEntry(EntryKind.ABSENT)))  # an earlier call has used them
+        if not (twin and self._spellings.find_confusable(path)):
+            return path
+        if self._access.ask(Describe(paths=[path])).entries[path].kind is EntryKind.ABSENT:
+            raise OtherCaseError(errno.ENOENT, os.strerror(errno.ENOENT), os.fsdecode(path))
+        raise ValueError(f"this device takes it for {display_path(twin)}")
 
     def need(self, path: bytes) -> None:
         """Bring one path up to date."""
@@ -98,9 +137,13 @@ class FolderMirror:
             self._workspace.update({path: PathEntry(EntryKind.ABSENT)})
             self._tails.add(path)
 
-    def prefetch(self, paths: Iterable[bytes]) -> None:
+    def prefetch(self, paths: Sequence[bytes]) -> None:
         """Fetch those of these paths that are files of moderate size."""
-        if wanted := [each for each in paths if each not in self._checked_at and each not in self._tails]:
+        if self._spellings and self._caller_ignores_case:
+            self._spellings.look_up(paths)
+        if wanted := [
+            each for each in map(self.spell, paths) if each not in self._checked_at and each not in self._tails
+        ]:
             entries = self._access.ask(Describe(paths=wanted)).entries
             self._take({path: each for path, each in entries.items() if each.size <= GUESSED_BYTES_MAX})
 
@@ -112,6 +155,9 @@ class FolderMirror:
         if self._tails & answer.entries.keys():
             raise ValueError("it uses a file after appending to it")
         self._appended.update(answer.append_only)
+        self.orders |= answer.orders
+        if self._spellings and query.listed:
+            self._spellings.note_listed(answer.entries)
         placed = self._workspace.entries() if not query.paths else {}
         stale = [
             path
@@ -127,6 +173,9 @@ class FolderMirror:
         for path in set(stale) - found.keys():
             del self._checked_at[path]
 
+    def _is_removed(self, path: bytes) -> bool:
+        return not os.path.lexists(self._workspace.folder / os.fsdecode(path)) and path in self._workspace.entries()
+
     def _take(self, described: Entries) -> None:
         entries = self._workspace.outdated(described)
         for path in self._appended & self.written:  # may be open, and look unchanged until its buffer is flushed
@@ -140,6 +189,8 @@ class FolderMirror:
                 entries |= self._access.ask(Read(wanted)).entries
                 wanted, size = {}, 0
         self._workspace.update(entries)
+        if self._spellings and not self._caller_ignores_case:
+            self._spellings.note_present(path for path, each in entries.items() if each.kind is not EntryKind.ABSENT)
         self._workspace.date_folders({path: entry for path, entry in described.items() if path not in self._checked_at})
         now = time.monotonic()
         self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}

@@ -100,6 +100,7 @@ _DATABASE: Final = "sqlite3.connect"
 _IMMUTABLE: Final = 1 << 8
 """`Py_TPFLAGS_IMMUTABLETYPE`."""
 _Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
+_adapters: Final[list[Callable[[Any], Any]]] = []
 
 
 def install() -> None:
@@ -108,6 +109,11 @@ def install() -> None:
     for name in modules & sys.modules.keys():
         _watch(sys.modules[name])
     sys.meta_path.insert(0, ImportWatch(modules, _watched_once_loaded))
+
+
+def adapt_paths(adapt: Callable[[Any], Any]) -> None:
+    """Pass the path that one of the `OPENERS` gets through a function, from now on."""
+    _adapters.append(adapt)
 
 
 @contextmanager
@@ -162,12 +168,23 @@ def _audit_open(function: Callable[..., Any], event: str = "open") -> Callable[.
     def call(*arguments: Any, **named: Any) -> Any:
         values = *arguments, *(value for name, value in named.items() if _OF_PATHS.search(name))
         unopened = takewhile(lambda each: not isinstance(each, io.IOBase), values)
-        given = (each if isinstance(each, list) and each else [each] for each in unopened)
-        paths = next((each for each in given if isinstance(each[0], str | os.PathLike)), [])
-        _notify((os.fspath(each) for each in paths if isinstance(each, str | os.PathLike)), event)
+        given = adapted = next((each for each in unopened if _is_path(_as_list(each)[0])), None)
+        for adapt in _adapters if given is not None else ():
+            adapted = list(map(adapt, given)) if isinstance(given, list) else adapt(given)
+            arguments = tuple(adapted if each is given else each for each in arguments)
+            named = {name: adapted if value is given else value for name, value in named.items()}
+        _notify(map(os.fspath, filter(_is_path, _as_list(adapted))), event)
         return function(*arguments, **named)
 
     return call
+
+
+def _as_list(value: object) -> list[Any]:
+    return value if isinstance(value, list) and value else [value]
+
+
+def _is_path(value: object) -> bool:
+    return isinstance(value, str | os.PathLike)
 
 
 def _audit_query(function: Callable[..., Any]) -> Callable[..., Any]:

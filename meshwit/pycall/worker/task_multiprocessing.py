@@ -20,6 +20,7 @@ from typing import Any, Final
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.class_pickles import reuse_known_classes
 from meshwit.pycall.worker.caller_settings import value_in
+from meshwit.pycall.worker.conventions.adoption import Conventions
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.import_watch import ImportWatch
 from meshwit.pycall.worker.main_module import MainNames
@@ -34,12 +35,15 @@ class TaskMultiprocessing:
     Args:
         authkey: of the caller; empty to keep that of this process.
         foreign_files: the watch that children are under too, on another device than the caller's.
+        conventions: those of the caller's system, which children follow too.
         names: see `MainNames`.
     """
 
-    def __init__(self, authkey: bytes, foreign_files: ForeignFiles | None, names: bytes = b"") -> None:
+    def __init__(
+        self, authkey: bytes, foreign_files: ForeignFiles | None, conventions: Conventions, names: bytes = b""
+    ) -> None:
         self._authkey = authkey
-        self._foreign_files = foreign_files
+        self._foreign_files, self._conventions = foreign_files, conventions
         self._main = MainNames(names)
         self._adapters: dict[str, Callable[[Any], None]] = {
             "multiprocessing.process": self._become_child,
@@ -53,7 +57,7 @@ class TaskMultiprocessing:
         sys.meta_path.insert(0, ImportWatch(self._adapters, self._importing))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return TaskMultiprocessing, (b"", self._foreign_files, self._main.snapshot())
+        return TaskMultiprocessing, (b"", self._foreign_files, self._conventions, self._main.snapshot())
 
     @contextmanager
     def _importing(self, module: ModuleType) -> Iterator[None]:

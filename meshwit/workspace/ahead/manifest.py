@@ -51,6 +51,8 @@ class CallerTraits(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         top_names: the entries of its root folder, by which absolute paths are recognised.
+        system: the value of `os` in requirements; empty up to version 0.1.3.
+        ignores_case: the disk of the job's folder finds a name in any letter case.
     """
 
     lineage: bytes = b""
@@ -58,6 +60,8 @@ class CallerTraits(msgspec.Struct, frozen=True, omit_defaults=True):
     caller_programs: bytes = b""
     folder_variables: dict[bytes, list[bytes]] = {}
     top_names: frozenset[bytes] = frozenset()
+    system: str = ""
+    ignores_case: bool = False
 
 
 class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):

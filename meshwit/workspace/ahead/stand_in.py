@@ -12,11 +12,14 @@ import msgspec
 from msgspec.structs import replace
 
 from meshwit.blob import BlobSource
-from meshwit.files.received_files import STAND_IN_ROOT
+from meshwit.files.file_names import is_valid_name
+from meshwit.files.received_files import STAND_IN_ROOT, UnsentPathError
+from meshwit.system import SYSTEM
 from meshwit.workspace.ahead.change_sets import FolderState, PathState
 from meshwit.workspace.ahead.manifest import CallerTraits
 from meshwit.workspace.entries import Entries, EntryKind, PathEntry
-from meshwit.workspace.paths import join_inside, parents
+from meshwit.workspace.listed_names import ListedNames
+from meshwit.workspace.paths import ignores_case, join_inside, parents
 
 _DESCRIPTION = "stand-in.msgpack"
 
@@ -49,6 +52,38 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
     @cached_property
     def _partial_folders(self) -> dict[bytes, bytes]:
         return {parent: path for path in self.unsent for parent in parents(path)}
+
+    @cached_property
+    def _has_other_separator(self) -> bool:
+        return bool(self.traits.system) and (self.traits.system == "windows") != (SYSTEM.name == "windows")
+
+    @cached_property
+    def reads_paths_alike(self) -> bool:
+        """Whether every path means here what it means on the submitter's device."""
+        has_other_case = bool(self.traits.system) and self.traits.ignores_case != ignores_case(self.folder)
+        return not (self._has_other_separator or has_other_case)
+
+    @cached_property
+    def _names(self) -> ListedNames:
+        system_name = self.traits.system if self.traits.ignores_case else SYSTEM.name
+        return ListedNames(self.folder, system_name, imitates=self.traits.ignores_case)
+
+    def translate(self, path: str) -> str:
+        """The path here of the file that a script's path means on the submitter's device.
+
+        Raises:
+            UnsentPathError: this disk would take the path for another file, or it names a drive of that device.
+        """
+        inside = os.path.join(self.folder, "")
+        relative = path[len(inside) :].replace(os.sep, "/") if path.startswith(inside) else path
+        if self.reads_paths_alike or os.path.isabs(relative):
+            return path
+        relative = relative.replace("\\", "/") if self.traits.system == "windows" else relative
+        names = (os.fsencode(name) for name in relative.split("/") if name not in ("", ".", ".."))
+        is_portable = not self._has_other_separator or all(is_valid_name(name, on_windows=True) for name in names)
+        if not is_portable or ((listed := self._names.spell(relative)) != relative and not self.traits.ignores_case):
+            raise UnsentPathError(path)
+        return listed
 
     def shorten(self, file: bytes) -> bytes:
         """A path on this device, in the form that changes have."""

@@ -1,0 +1,159 @@
+"""Makes Python's file functions find the file that a path means to the caller, and list folders in its order."""
+
+from __future__ import annotations
+
+import glob
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial, wraps
+from typing import Any, Final, Self
+
+from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.conventions.replacement import Function, replace, replace_open
+
+_WITH_PATH: Final = (
+    *("stat", "lstat", "access", "open", "readlink", "chdir", "chmod", "chown", "utime", "truncate"),
+    *("mkdir", "rmdir", "remove", "unlink"),
+)
+_WITH_TWO_PATHS: Final = ("rename", "replace", "link")
+
+
+def spell_paths(spell: Callable[[str], str], check_target: Callable[[str], None]) -> None:
+    """Pass every path through `spell`. `check_target` first sees the new name of a file that is renamed or linked."""
+
+    def adapt(path: Any) -> Any:
+        text = os.fspath(path) if isinstance(path, os.PathLike) else path
+        return spelled if isinstance(text, str) and (spelled := spell(text)) != text else path
+
+    def wrap_one(original: Function) -> Function:
+        def call(path: Any, *arguments: Any, **named: Any) -> Any:
+            return original(adapt(path) if named.get("dir_fd") is None else path, *arguments, **named)
+
+        return call
+
+    def wrap_two(original: Function) -> Function:
+        def call(src: Any, dst: Any, *arguments: Any, **named: Any) -> Any:
+            check_target(os.fsdecode(dst))
+            return original(adapt(src), adapt(dst), *arguments, **named)
+
+        return call
+
+    def wrap_open(original: Function) -> Function:
+        def call(file: Any, *arguments: Any, **named: Any) -> Any:
+            opened = original(path := adapt(file), *arguments, **named)
+            if path is not file:
+                binary: Any = getattr(opened, "buffer", opened)
+                getattr(binary, "raw", binary).name = os.fspath(file)
+            return opened
+
+        return call
+
+    for name in _WITH_PATH:
+        replace(os, name, wrap_one)
+    for name in _WITH_TWO_PATHS:
+        replace(os, name, wrap_two)
+    replace_open(wrap_open)
+    native_files.adapt_paths(adapt)
+    _spell_words(adapt)
+
+
+def _spell_words(adapt: Function) -> None:
+    """Adapt the paths that a program gets. A word counts as one if it starts with an existing folder."""
+    initialize: Function = subprocess.Popen.__init__
+
+    def adapt_word(word: Any) -> Any:
+        option, equals, text = word.rpartition("=") if isinstance(word, str) else ("", "", "")
+        first, separator, _ = text.replace("\\", "/").partition("/")
+        is_path = separator and first != ".." and not set(first) & set(' :"*?<>|') and os.path.isdir(first or "/")
+        return option + equals + adapt(text) if is_path and not text.startswith("/") else word
+
+    @wraps(initialize)
+    def start(process: Any, args: Any, *arguments: Any, cwd: Any = None, **named: Any) -> None:
+        words = list(map(adapt_word, args)) if isinstance(args, list | tuple) else args
+        initialize(process, words, *arguments, **named, **({} if cwd is None else {"cwd": adapt(cwd)}))
+        process.args = args
+
+    subprocess.Popen.__init__ = start  # type: ignore[method-assign,assignment]
+
+
+def order_listings(spell: Callable[[str], str], sort: Callable[[str, Sequence[str]], Sequence[str] | None]) -> None:
+    """List folders through `spell`, in the order of `sort`. That returns None for the folders of this device."""
+
+    def list_names(original: Function, path: Any = None) -> Any:
+        if isinstance(path, int):
+            return original(path)
+        folder, spelled = _adapt_folder(path, spell)
+        names = original(spelled)
+        ordered = sort(folder, list(map(os.fsdecode, names)))
+        return names if ordered is None else list(map(os.fsencode, ordered) if _is_bytes(path) else ordered)
+
+    def list_entries(original: Function, path: Any = None) -> Any:
+        if isinstance(path, int):
+            return original(path)
+        folder, spelled = _adapt_folder(path, spell)
+        scan = original(spelled)
+        if sort(folder, ()) is None:
+            return scan
+        with scan:
+            entries = {os.fsdecode(entry.name): entry for entry in scan}
+        ordered = [entries[name] for name in sort(folder, list(entries)) or ()]
+        return _Scan(_respell_entry(entry, "." if path is None else path) for entry in ordered)
+
+    replace(os, "listdir", lambda original: partial(list_names, original))
+    replace(os, "scandir", lambda original: partial(list_entries, original))
+    if sys.version_info[:2] == (3, 13):  # it has stored the original for `Path.glob`
+        vars(glob)["_StringGlobber"].scandir = staticmethod(os.scandir)
+
+
+def _is_bytes(path: Any) -> bool:
+    return path is not None and isinstance(os.fspath(path), bytes)
+
+
+def _adapt_folder(path: Any, spell: Callable[[str], str]) -> tuple[str, Any]:
+    """A folder's path on this device as a string, and in the type that it was given."""
+    text = "." if path is None else os.fsdecode(path)
+    if (folder := spell(text)) == text:
+        return folder, path
+    return folder, os.fsencode(folder) if _is_bytes(path) else folder
+
+
+def _respell_entry(entry: os.DirEntry[Any], folder: Any) -> Any:
+    path = os.path.join(folder, entry.name)
+    return entry if path == entry.path else _Entry(entry, path)
+
+
+class _Entry:
+    """An `os.DirEntry` with another spelling of its path."""
+
+    def __init__(self, entry: os.DirEntry[Any], path: Any) -> None:
+        self._entry, self.path = entry, path
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._entry, name)
+
+    def __fspath__(self) -> Any:
+        return self.path
+
+    def __repr__(self) -> str:
+        return repr(self._entry)
+
+
+class _Scan(Iterator[Any]):
+    """What `os.scandir` returns."""
+
+    def __init__(self, entries: Iterable[Any]) -> None:
+        self._entries = iter(list(entries))
+
+    def __next__(self) -> Any:
+        return next(self._entries)
+
+    def close(self) -> None:
+        self._entries = iter(())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

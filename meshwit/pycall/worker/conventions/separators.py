@@ -1,0 +1,154 @@
+"""Makes `os.path`, `os.sep` and patterns follow a caller whose paths have the other separator.
+
+The caller's own code gets relative paths as its system spells them. Packages and Python's library have adapted to this
+device when they were imported, so they get this device's spelling, and accept both. An absolute path names a place on
+this device, and keeps its spelling for everyone.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import importlib
+import ntpath
+import os
+import posixpath
+import sys
+from functools import partial
+from pathlib import Path
+from types import FrameType, ModuleType, SimpleNamespace
+from typing import Any, Final
+
+from meshwit.pycall.pickling.package_versions import is_installed_module
+from meshwit.pycall.worker.conventions.replacement import Function, replace
+
+DEVICE_PATHS: Final[Any] = os.path
+CALLER_PATHS: Final[Any] = posixpath if DEVICE_PATHS is ntpath else ntpath
+
+_COMPUTING: Final = (
+    *("basename", "dirname", "split", "splitext", "splitdrive", "splitroot"),
+    *("join", "normpath", "normcase", "isabs", "commonpath"),
+)
+"""The functions of `os.path` that look only at their arguments."""
+_LOCATING: Final = ("abspath", "realpath", "relpath")
+_PASSING_ON: Final = frozenset({"os", "glob", "fnmatch"})
+"""Modules that build paths for whoever has called them."""
+_CALLING: Final = frozenset(
+    {
+        "meshwit.plugins.python",
+        "meshwit.pycall.pickling.call_pickles",
+        "meshwit.pycall.worker.chunked_calls",
+        "meshwit.pycall.worker.grouped_calls",
+    }
+)
+"""Modules that call a task's function, which may be `glob.glob` itself."""
+_is_program: Final[dict[str, bool]] = {}
+
+
+def is_for_program() -> bool:
+    """Whether the running function returns its result to the caller's own code."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        name = frame.f_globals.get("__name__") or "__main__"
+        if not (name in _PASSING_ON or name.startswith(__package__)):
+            if name not in _is_program:
+                _is_program[name] = name in _CALLING or not _is_library(name)
+            return _is_program[name]
+        frame = frame.f_back
+    return False
+
+
+def _is_library(module: str) -> bool:
+    top = module.partition(".")[0]
+    return top == "meshwit" or top in sys.stdlib_module_names or is_installed_module(sys.modules.get(module))
+
+
+def is_device_path(path: str) -> bool:
+    """Whether a path is absolute on this device."""
+    return path.startswith("/") if DEVICE_PATHS is posixpath else bool(ntpath.splitdrive(path)[0])
+
+
+def to_device(path: Any) -> Any:
+    """A string path in a form that this device accepts. Other values stay as they are.
+
+    A path that starts with a backslash stays too. It means a drive or a server of the caller, and the guard refuses it.
+    """
+    if isinstance(path, str) and DEVICE_PATHS is posixpath and not path.startswith("\\"):
+        return path.replace("\\", "/") if "\\" in path else path
+    return path
+
+
+def to_caller(path: str) -> str:
+    """A path that this device has built, as the caller's system would spell it."""
+    return path if is_device_path(path) else path.replace(DEVICE_PATHS.sep, CALLER_PATHS.sep)
+
+
+class _SeparatorModule(ModuleType):
+    """A module whose separators depend on who asks. Its own functions still see those of this device."""
+
+    @property
+    def sep(self) -> Any:
+        return (CALLER_PATHS if is_for_program() else DEVICE_PATHS).sep
+
+    @property
+    def altsep(self) -> Any:
+        return (CALLER_PATHS if is_for_program() else DEVICE_PATHS).altsep
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return importlib.import_module, ("os" if self is os else "os.path",)
+
+
+def install() -> None:
+    """Put a new module in place of `os.path`. `posixpath` and `ntpath` stay, for code that asks for one by name."""
+    paths = _SeparatorModule(DEVICE_PATHS.__name__)
+    vars(paths).update(vars(DEVICE_PATHS))
+    for name in _COMPUTING:
+        replace(paths, name, partial(_wrap_computing, name), "os.path")
+    for name in _LOCATING:
+        replace(paths, name, _wrap_locating, "os.path")
+    replace(paths, "expanduser", _wrap_expanduser, "os.path")
+    vars(fnmatch)["os"] = SimpleNamespace(path=CALLER_PATHS)  # its `normcase` decides whether patterns ignore case
+    vars(os)["path"] = sys.modules["os.path"] = paths
+    os.__class__ = _SeparatorModule
+
+
+def _wrap_computing(name: str, on_device: Function) -> Function:
+    on_caller = getattr(CALLER_PATHS, name)
+
+    def compute(*arguments: Any, **named: Any) -> Any:
+        if is_for_program():
+            given = _map_paths(_as_callers, arguments)
+            if not any(isinstance(path, str) and is_device_path(path) for path in _flatten(given)):
+                return on_caller(*given, **named)
+        return on_device(*_map_paths(to_device, arguments), **named)
+
+    return compute
+
+
+def _wrap_locating(on_device: Function) -> Function:
+    def locate(*arguments: Any, **named: Any) -> Any:
+        found = on_device(*map(to_device, arguments), **{name: to_device(value) for name, value in named.items()})
+        return to_caller(found) if isinstance(found, str) and is_for_program() else found
+
+    return locate
+
+
+def _wrap_expanduser(on_device: Function) -> Function:
+    def expanduser(path: Any) -> Any:
+        is_unchanged = is_for_program() and os.fspath(path)[:1] not in ("~", b"~")
+        return _as_callers(path) if is_unchanged else on_device(to_device(path))
+
+    return expanduser
+
+
+def _as_callers(path: Any) -> Any:
+    if isinstance(path, Path):
+        return to_caller(os.fspath(path))
+    return os.fspath(path) if isinstance(path, os.PathLike) else path
+
+
+def _map_paths(function: Function, arguments: tuple[Any, ...]) -> list[Any]:
+    return [list(map(function, each)) if isinstance(each, list | tuple) else function(each) for each in arguments]
+
+
+def _flatten(arguments: list[Any]) -> list[Any]:
+    return [path for each in arguments for path in (each if isinstance(each, list) else [each])]

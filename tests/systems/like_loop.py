@@ -1,0 +1,156 @@
+"""Between Windows and Linux, generated jobs give the results and files of a plain loop on the caller's system.
+
+Only `python -m tests.systems windows` collects this file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+from collections import Counter
+from functools import partial
+
+import pytest
+
+from tests.mesh import devices
+from tests.mesh.devices import ROOT
+from tests.netlab import Netlab
+from tests.programs.hosts import permanent_folder
+from tests.released.releases import FOLDER, Release
+from tests.systems.guests import PATIENCE_S, Guest, WindowsGuest
+
+wait_for = partial(devices.wait_for, patience_s=PATIENCE_S / 3)
+from_each_side = pytest.mark.parametrize("order", [1, -1], ids=["linux", "windows"])
+OPTIONS = "--open", "--slots", "1"
+ENDED = "completed", "failed", "cancelled"
+
+
+@contextlib.contextmanager
+def mixed_mesh(linux_code=ROOT, windows_code=ROOT):
+    """Two devices of one owner, each with the meshwit in a folder."""
+    with permanent_folder() as folder, Netlab(2) as lab:
+        pair = Guest(lab.host(0), folder / "linux", "linux"), WindowsGuest(lab.host(1), folder / "windows", "windows")
+        try:
+            for device, code in zip(pair, (linux_code, windows_code), strict=True):
+                device.import_paths.insert(0, code)
+                device.variables["PYTHONSAFEPATH"] = "1"
+                device.boot()
+                device.adopt_scores()
+                device.up(*OPTIONS, *(["--peer", pair[0].host.address] if device is pair[1] else []))
+                wait_for(device.alive, "it is up", device)
+            wait_for(lambda: all(len(device.alive()) == 2 for device in pair), "both know each other", *pair)
+            for device, other in (pair, pair[::-1]):
+                device.execute(f"import meshwit.control; meshwit.control.mine({other.name!r})")
+            wait_until_owned(pair)
+            yield pair
+        finally:
+            for device in pair:
+                device.cut_power()
+
+
+def wait_until_owned(pair):
+    def is_owned(device):
+        return any(peer["own"] and not peer["me"] and peer["state"] == "alive" for peer in device.get("peers"))
+
+    wait_for(lambda: all(map(is_owned, pair)), "both have one owner", *pair)
+
+
+@pytest.fixture(scope="module")
+def pair():
+    with mixed_mesh() as pair:
+        yield pair
+
+
+@contextlib.contextmanager
+def comparison_on(caller):
+    """Yield a function that calls a method of `loop_comparison.Comparison` on that device."""
+    caller.documents.mkdir(exist_ok=True)
+    command = [caller.python, "-m", "tests.systems.loop_comparison"]
+    streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with (errors := caller.folder / "errors.txt").open("w") as log:
+        process = caller.host.popen(command, env=caller.environment, cwd=caller.documents, stderr=log, **streams)
+
+    def call(*request):
+        print(json.dumps(request), file=process.stdin, flush=True)
+        answer = process.stdout.readline()
+        assert answer, f"{request}: {errors.read_text(errors='replace')}{caller.read_log()}"
+        return json.loads(answer)
+
+    try:
+        yield call
+    finally:
+        process.stdin.close()
+        process.stdout.close()
+        process.wait(PATIENCE_S)
+
+
+def compare(caller, seeds):
+    """The faults of these cases, and the share of their tasks that the other device has completed."""
+    faults, offered, failed = [], Counter(), Counter()
+    with comparison_on(caller) as call:
+        for seed in seeds:
+            report = call("compare", seed, seed % 4 == 0)
+            faults += report["faults"]
+            offered[report["kind"]] += report["offered"]
+            failed[report["kind"]] += len(report["failed"])
+            for line in (*report["faults"], *(f"seed {seed}: {error}" for error in report["failed"][:1])):
+                print(line)
+    print(f"{len(seeds)} jobs, {len(faults)} faults; tasks offered: {dict(offered)}; not completed: {dict(failed)}")
+    return faults, 1 - failed.total() / offered.total()
+
+
+@from_each_side
+@pytest.mark.parametrize("seeds", [range(18), pytest.param(range(200), marks=pytest.mark.long)], ids=["few", "all"])
+def test_jobs_equal_the_loop(pair, order, seeds):
+    faults, completed = compare(pair[::order][0], seeds)
+    assert not faults, "\n\n".join(faults)
+    assert completed >= 0.8
+
+
+@from_each_side
+@pytest.mark.parametrize(
+    ("kind", "seed"),
+    [
+        pytest.param(kind, seed, marks=[pytest.mark.long] * ((kind, seed) != ("script", 0)))
+        for kind in ("script", "each", "map")
+        for seed in range(4)
+    ],
+)
+def test_jobs_that_end_on_the_other_system_are_delivered(pair, order, kind, seed):
+    caller, other = pair[::order]
+    with comparison_on(caller) as call:
+        job = call("detach", seed, kind)
+        wait_for(lambda: caller.job(job).get("protection", "").startswith("protected"), "it is protected", *pair)
+        caller.run_ok("down")
+        caller.stop()
+        try:
+            wait_for(lambda: other.job(job).get("state") in (*ENDED, "held"), "it has ended", other)
+            view = other.job(job)
+        finally:
+            caller.up(*OPTIONS)
+            wait_until_owned(pair)
+        assert (view["state"], view["leader"]) == ("completed", other.name), other.run("logs", job).stdout
+
+        def is_delivered():
+            view = caller.job(job)
+            return view.get("state") in ENDED and not (view["is_arriving"] or view["undelivered"])
+
+        wait_for(is_delivered, "it is delivered", *pair)
+        faults = call("compare_delivered")
+    assert not faults, "\n\n".join(faults)
+
+
+@pytest.mark.long
+def test_the_comparison_finds_the_faults_of_8f16272(tmp_path):
+    code = Release(FOLDER / "8f16272").unpack(tmp_path)
+    with mixed_mesh(code, code) as pair:
+        assert [bool(compare(caller, range(27))[0]) for caller in pair] == [True, True]
+
+
+@pytest.mark.long
+def test_calls_stay_away_from_a_release_that_would_follow_its_own_system(tmp_path):
+    with mixed_mesh(linux_code=Release(FOLDER / "8f16272").unpack(tmp_path)) as (_, windows):
+        faults, completed = compare(windows, [0, 3, 5, 8])
+    assert not faults, "\n\n".join(faults)
+    assert completed == 0
