@@ -76,7 +76,7 @@ class AwayFolder(CallerFolder):
                     reply, observations=replace(observed, fault=ViewFault(ViewFaultKind.UNSUPPORTED, detail))
                 )
             raise UnsentPathError(display_path(self._stand_in.shorten(observed.fault.path)))
-        for path in (*reply.missed, *reply.changes):
+        for path in () if reply.findings.needs else (*reply.missed, *reply.changes):
             if self._stand_in.find_unsent(path):
                 raise UnsentPathError(display_path(path))
         if observed is None:

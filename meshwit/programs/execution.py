@@ -31,7 +31,7 @@ from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import KeptWorkspace, Workspace
 from meshwit.workspace.copies.parent_folders import Lineage
 from meshwit.workspace.copies.snapshots import NotPortableError
-from meshwit.workspace.entries import ContentPacker, open_content
+from meshwit.workspace.entries import Completeness, ContentPacker, CopyFindings, open_content
 from meshwit.workspace.file_view.availability import TURNED_OFF, NoViewError, is_wanted
 from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.interrupted_runs import collect_leftovers, marked_attempt
@@ -142,6 +142,10 @@ class _Execution:
 
     def _run_in_copy(self, workspace: Workspace) -> RunReply:
         request, stubs = self._request, _stubs_of(workspace.private)
+        offered = request.completeness if request.job else Completeness.CONTENTS
+        needs, missed = workspace.find_needs(offered, is_final=request.is_final)
+        if needs:
+            return RunReply(device=self._host.name, missed=missed, findings=CopyFindings(needs=needs))
         check_variables(request, self._host, self._environment, workspace.folder)
         self._environment |= rebase_variables(request, self._host, self._environment, workspace.folder)
         if request.caller_programs and not self._host.is_home:

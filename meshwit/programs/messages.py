@@ -87,6 +87,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         pipes_stdin: `stdin` is a pipe. A file would start again when it is opened as `/dev/stdin`.
         takes_transient: a view may return its files as `transient_contents`.
         live: its view sends these while it runs.
+        completeness: the `Completeness` that the caller has provided, as far as it could.
     """
 
     command: bytes
@@ -128,6 +129,7 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     pipes_stdin: bool = False
     takes_transient: bool = False
     live: LivePaths | None = None
+    completeness: int = 0
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):

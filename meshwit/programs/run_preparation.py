@@ -28,7 +28,7 @@ from meshwit.workspace.attempt_log import NO_CACHE, CacheUse
 from meshwit.workspace.commits.rerun_placement import FIRST_COURSE, RunCourse, RunPlace
 from meshwit.workspace.copies.parent_folders import describe_lineage, list_project_settings
 from meshwit.workspace.copies.snapshots import FolderSnapshot, FolderView, NotPortableError
-from meshwit.workspace.entries import Content, ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.entries import Completeness, Content, ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.file_view.availability import ViewTerms
 from meshwit.workspace.folder_listing import Audience, FolderListing
 from meshwit.workspace.live_paths import LivePaths, resolve_live_paths
@@ -88,6 +88,7 @@ class PreparedRun(NamedTuple):
         sources: see `CommandNeeds`; only for the cache.
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
         title: names it in `meshwit explain`.
+        completeness: that of its request.
     """
 
     packed: Packed
@@ -110,6 +111,7 @@ class PreparedRun(NamedTuple):
     requested_variables: Sequence[str] = ()
     named: Sequence[bytes] = ()
     sources: Sequence[str] = ()
+    completeness: int = Completeness.USUAL
 
     @property
     def is_private(self) -> bool:
@@ -156,12 +158,23 @@ class CallerFolder:
         self._umask = SYSTEM.umask()
         self._lock = threading.Lock()
         self._number = 0
+        self._completeness, self._sends_all = Completeness.USUAL, False
         self._unsent: Entries = {}
         self._snapshots: dict[Audience, tuple[int, FolderSnapshot, Content]] = {}
 
     def refresh(self) -> None:
         """Let further runs see what earlier ones wrote."""
         self._number += 1
+
+    def complete(self, needs: int, missed: Sequence[bytes], *, is_final: bool) -> None:
+        """Give further runs the `Completeness` that a device needs for these stand-ins, as far as that is allowed."""
+        if needs <= self._completeness:
+            return
+        if needs >= Completeness.CONTENTS:  # with repeats, only a device that needs all of them asks for contents
+            self._sends_all = self.may_send([b"."]) and (is_final or self.may_send(missed))
+        with self._lock:
+            self._completeness = Completeness(min(needs, Completeness.CONTENTS))
+            self.refresh()
 
     def may_send(self, paths: Sequence[bytes]) -> bool:
         """Whether paths that a run has missed may go to every device that runs the job."""
@@ -213,11 +226,14 @@ class CallerFolder:
         is_for_views = has_view and not may_be_copied
         view, patterns, fields = FolderView([], {}), [], dict[str, Any]()
         why, number = course.cause if is_alone else "", self._number
+        with self._lock:  # other people's devices never get more than usual
+            completeness = self._completeness if audience is Audience.OWNER else Completeness.CONTENTS
         try:
             if not (options.in_place or is_alone):
                 patterns = self._patterns(needs, options, course.extra)
                 if audience < Audience.HOME and not is_for_views:
                     sent = patterns if course.place is RunPlace.ANYWHERE else self._patterns(needs, options, ())
+                    sent = [*sent, "."] if self._sends_all and audience is Audience.OWNER else sent
                     view, fields = self._read_for_others(needs, sent, audience)
         except NotPortableError as reason:
             why = str(reason)
@@ -255,6 +271,7 @@ class CallerFolder:
             traces_inputs=traces_inputs,
             takes_transient=self.takes_transient and not options.cache,
             live=LivePaths(live, self.job, self.title) if live else None,
+            completeness=completeness,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -277,6 +294,7 @@ class CallerFolder:
             requested_variables=options.variables,
             named=self._list_named(needs),
             sources=needs.sources if options.cache else (),
+            completeness=completeness,
         )
 
     @cached_property
@@ -341,7 +359,12 @@ class CallerFolder:
             known, number = self._snapshots.get(audience), self._number
             if known is None or known[0] != number:
                 snapshot = FolderSnapshot(
-                    self.folder, self.store, audience=audience, earlier=known and known[1], unsent=self._unsent
+                    self.folder,
+                    self.store,
+                    audience=audience,
+                    earlier=known and known[1],
+                    unsent=self._unsent,
+                    lists_all=self._completeness >= Completeness.NAMES,
                 )
                 lineage = known[2] if known else self._share(self._describe_lineage(audience))
                 known = self._snapshots[audience] = number, snapshot, lineage

@@ -35,6 +35,7 @@ from meshwit.workspace.commits.validation import (
 )
 from meshwit.workspace.entries import (
     ABSENT_ENTRY,
+    Completeness,
     CopyFindings,
     Entries,
     EntryKind,
@@ -161,6 +162,9 @@ class Settlement:
     def _settle(
         self, run: PreparedRun, reply: RunReply, label: str, record: Callable[[RunReply], CompletionRecord], item: int
     ) -> SettledRun | RunCourse | str:
+        if run.completeness < min(reply.findings.needs, Completeness.CONTENTS):  # nothing has run, so this is no repeat
+            self._folder.complete(reply.findings.needs, reply.missed, is_final=not self.policy.allows_repeats)
+            return run.course._replace(cause=f"had to wait until {reply.device} had more of the folder")
         policy, attempt = self.policy, self._describe(run, reply)
         # A restored result costs nothing to discard. Runs in place are tasks too, but their changes look like edits.
         accepts_edits = not (run.restored or self.has_runs_in_place or self._reserved)

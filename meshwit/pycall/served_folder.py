@@ -22,6 +22,7 @@ from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import display_path, join_inside
 
@@ -44,6 +45,7 @@ class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
         named, patterns: as if a command named them: with the contents of folders, and with `NAME.*`.
         command: a shell command, which also gets the folder's small files.
         is_bulk: for long work, which is worth more data.
+        lists_all: the device has no guards, so a command needs the names in all folders.
     """
 
     paths: list[bytes] = []
@@ -52,6 +54,7 @@ class Describe(msgspec.Struct, frozen=True, tag=0, omit_defaults=True):
     patterns: list[bytes] = []
     command: bytes = b""
     is_bulk: bool = False
+    lists_all: bool = False
 
 
 class Read(msgspec.Struct, frozen=True, tag=1):
@@ -134,7 +137,10 @@ class ServedFolder:
         if needs.outside or any({b"..", b""} & set(each.split(b"/")) for each in query.patterns):
             raise NotPortableError(f"uses {needs.outside or 'a pattern'}, which is not a relative path in the folder")
         unsent = self._stand_in.unsent if self._stand_in else None
-        snapshot = FolderSnapshot(self._folder, None, with_small_files=bool(query.command), unsent=unsent)
+        audience = Audience.OWNER if query.lists_all else Audience.OTHERS
+        snapshot = FolderSnapshot(
+            self._folder, None, with_small_files=bool(query.command), audience=audience, unsent=unsent, lists_all=True
+        )
         patterns = [*map(os.fsdecode, query.patterns), *needs.patterns]
         view = snapshot.view([*named, *needs.paths], patterns)
         names_inputs = view.layers[1:] or any(each.kind is EntryKind.FILE for each in view.files.values())
@@ -143,7 +149,7 @@ class ServedFolder:
         entries = dict(view.entries)
         entries |= snapshot.entries([*paths, *needs.append_only], listed)
         limit = LAYER_BYTES_MAX if query.is_bulk else LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
-        if len(entries) > LISTED_FILES_MAX or sum(each.size for each in entries.values()) > limit:
+        if len(entries) > LISTED_FILES_MAX or sum(e.size for e in entries.values() if not e.is_file) > limit:
             raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
         program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
         return FolderAnswer(entries, program=program, append_only=list(map(os.fsencode, needs.append_only)))

@@ -9,12 +9,13 @@ import stat
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from meshwit.lazy import lazy_module
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 _FICLONE: Final = 0x40049409
+_FSCTL_SET_SPARSE: Final = 0x900C4
 _REFUSALS: Final = errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL
 
 
@@ -29,6 +30,18 @@ def clone_file(original: int, copy: Path) -> bool:
             return True
         copy.unlink()
     return False
+
+
+def extend_sparsely(file: BinaryIO, size: int) -> None:
+    """Fill an empty file with nulls, which take no space if the disk allows that. Raises OSError."""
+    if sys.platform != "win32":
+        file.truncate(size)
+    elif size:  # there, `truncate` writes every byte
+        handle, returned = _ctypes.c_void_p(lazy_module("msvcrt").get_osfhandle(file.fileno())), _ctypes.c_uint32()
+        control = _ctypes.windll.kernel32.DeviceIoControl
+        control(handle, _FSCTL_SET_SPARSE, None, 0, None, 0, _ctypes.byref(returned), None)
+        file.seek(size - 1)
+        file.write(b"\0")
 
 
 @contextlib.contextmanager
@@ -76,6 +89,14 @@ def read_ownership(file: Path | int) -> tuple[object, ...]:
 def link_to(original: Path, name: Path, *, is_folder: bool) -> None:
     """Make a symbolic link; on Windows, where that needs a privilege, a junction for a folder. Raises OSError."""
     if sys.platform == "win32" and is_folder:
-        lazy_module("_winapi").CreateJunction(str(original), str(name))
+        try:
+            lazy_module("_winapi").CreateJunction(str(original), str(name))
+        except FileExistsError:
+            raise
+        except OSError:
+            with contextlib.suppress(OSError):
+                name.rmdir()  # a disk without junctions keeps the empty folder
+            raise
     else:
         name.symlink_to(original)
+        name.lstat()  # Wine reports success, and creates nothing

@@ -100,6 +100,16 @@ Entries: TypeAlias = dict[bytes, PathEntry]
 ABSENT_ENTRY: Final = PathEntry(EntryKind.ABSENT)
 
 
+class Completeness(enum.IntEnum):
+    """How much of a folder a device must get before a run starts, because it cannot notice what the run misses."""
+
+    USUAL = 0
+    NAMES = 1
+    """The names in all folders, within the limits of a copy."""
+    CONTENTS = 2
+    """Also all files that may be sent unasked."""
+
+
 class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a copy reveals about a run, besides its changes.
 
@@ -114,6 +124,8 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         with_copy_path: changed files that contain the path of the copy.
         was_cleaned: a cleaner of old files has visited the copy. Earlier releases learn that from `special`.
         swept: deleted files that such a cleaner may have taken.
+        needs: the run has not started, because the device needs this `Completeness`. Earlier releases learn that
+            from the paths that count as missed.
     """
 
     outside: bytes = b""
@@ -126,6 +138,7 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     with_copy_path: list[bytes] = []
     was_cleaned: bool = False
     swept: list[bytes] = []
+    needs: int = 0
 
 
 def describe_status(status: os.stat_result | None) -> PathEntry:

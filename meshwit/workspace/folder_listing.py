@@ -34,7 +34,8 @@ SMALL_TOTAL_BYTES: Final = 32_000_000
 ENTRIES_MAX: Final = 20_000
 """The limit for one copy. Every run checks all entries for changes, at about 5 µs each."""
 DEEP_ENTRIES_MAX: Final = 3000
-"""Folders below the first level are listed only within this number of entries."""
+"""Folders below the first level are listed only within this number of entries. With `lists_all`, this
+is the limit for private folders alone."""
 NAMES_FOR_OTHERS_MAX: Final = 1000
 FOLDERS_FOR_OTHERS_MAX: Final = 300
 LISTED_MAX: Final = 100_000
@@ -91,10 +92,15 @@ class FolderSurvey:
 
 
 class FolderListing:
-    """Lists one folder. Raises ValueError or OSError for an unreadable ignore file."""
+    """Lists one folder. Raises ValueError or OSError for an unreadable ignore file.
 
-    def __init__(self, folder: Path, audience: Audience = Audience.OTHERS) -> None:
+    Args:
+        lists_all: one of the owner's other devices has no guards, so as few folders as possible get one.
+    """
+
+    def __init__(self, folder: Path, audience: Audience = Audience.OTHERS, *, lists_all: bool = False) -> None:
         self._folder, self._audience = folder, audience
+        self._lists_all = lists_all and audience is Audience.OWNER
         self._kinds = PathKinds(os.fsencode(folder))
         self.is_ignored: Callable[[str], bool] = lambda _: False
         if audience < Audience.HOME and (file := folder / IGNORE_FILE).exists():
@@ -162,7 +168,28 @@ class FolderListing:
                     waiting.append((name, status, True))
         survey.sent.pop(".", None)
         self._choose_files(survey, groups)
+        if self._lists_all:
+            self._list_guarded(survey, min(DEEP_ENTRIES_MAX, ENTRIES_MAX - listed))
         return survey
+
+    def _list_guarded(self, survey: FolderSurvey, room: int) -> None:
+        """Replace guards by the names below them, level by level. This comes last, so that it displaces no data."""
+        waiting, survey.guarded = deque(survey.guarded), []
+        whole = {posixpath.dirname(folder) or "." for folder in waiting} - survey.partial
+        if not survey.unlisted:  # only the guards have made folders partial
+            survey.partial.clear()
+        while waiting:
+            folder, children = waiting.popleft(), None
+            with contextlib.suppress(OSError):
+                if len(os.listdir(self._folder / folder)) <= room:
+                    survey.sent[folder], children = os.lstat(self._folder / folder), self._scan(folder)
+            if children is None:
+                survey.guarded.append(folder)
+                survey.partial |= {posixpath.dirname(folder) or "."} - whole
+                continue
+            room -= len(children)
+            waiting += (name for name, status in children.items() if stat.S_ISDIR(status.st_mode))
+            survey.described |= {name: status for name, status in children.items() if not stat.S_ISDIR(status.st_mode)}
 
     def _lists_private(self, parent: str, is_private: bool) -> bool:
         """On the caller's device, a subfolder should be complete when a run moves or copies it as a whole."""
@@ -192,7 +219,7 @@ class FolderListing:
         if self._audience is Audience.OTHERS:
             room = LISTED_MAX - listed if folders < FOLDERS_FOR_OTHERS_MAX else -1
         else:
-            is_deep = "/" in folder and self._audience is not Audience.HOME_UNGUARDED
+            is_deep = "/" in folder and self._audience is not Audience.HOME_UNGUARDED and not self._lists_all
             room = (DEEP_ENTRIES_MAX if is_deep else ENTRIES_MAX) - listed
         with contextlib.suppress(OSError):
             if room >= 0 and len(os.listdir(self._folder / folder)) <= room:

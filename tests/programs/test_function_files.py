@@ -30,6 +30,7 @@ ANYWHERE = {
     "duckdb": "import duckdb; return duckdb.sql(\"select count(*) from 'big.csv'\").fetchall()",
     "c library": "return ctypes.CDLL(None).access(b'in/1.txt', 0)",
     "program": "subprocess.run(['sort', '-r', f'in/{n}.txt', '-o', f'out/{n}']); return open(f'out/{n}').read()",
+    "find": "return subprocess.getoutput('find -type f | grep csv')",
     "shell": "return os.system(f'tail -n {n} big.csv > out/{n}'), subprocess.getoutput('ls in')",
 }
 AT_HOME = {

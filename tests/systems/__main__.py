@@ -29,6 +29,7 @@ TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis", "pip")
 SHORT_SUITE = (
     "tests/system",
     "tests/test_whole_files.py",
+    "tests/workspace/test_copies_across_systems.py",
     "tests/bench/test_load.py",
     "tests/peer/exec/test_shared_memory.py",
     "tests/peer/trust/test_trust_keys.py",

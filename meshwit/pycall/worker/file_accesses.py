@@ -22,6 +22,7 @@ from meshwit.pycall.served_folder import Describe
 from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
 from meshwit.system import SYSTEM
 from meshwit.workspace.copies.folder_copy import Workspace
+from meshwit.workspace.entries import Completeness
 
 _WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
 _NOT_MIRRORED: Final = {
@@ -87,9 +88,9 @@ class FileAccesses:
         with self._use_mirror() as mirror:
             if self._children is None:
                 self._children = _running_children()
-            mirror.fetch(
-                Describe(command=os.fsencode(command if folder == "." else f"cd {shlex.quote(folder)}; {command}"))
-            )
+            line = os.fsencode(command if folder == "." else f"cd {shlex.quote(folder)}; {command}")
+            mirror.fetch(Describe(command=line, lists_all=not self._workspace.recording.links))
+            self._workspace.find_needs(Completeness.CONTENTS)  # raises if the program could miss a file unnoticed
 
     def prefetch_named(self, function: object, arguments: tuple[Any, ...]) -> None:
         """Fetch the files that a function or its arguments name, for native code whose accesses cannot be seen."""

@@ -45,6 +45,11 @@ class LaidOut(NamedTuple):
     digest: bytes = b""
     folder_ns: int = 0
 
+    @property
+    def is_hollow(self) -> bool:
+        """Whether a hollow folder takes the place of a guard."""
+        return self.is_guard and stat.S_ISDIR(self.stamp[0])
+
 
 class CopyChanges(NamedTuple):
     """What a run did. `missed` is as in `Attempt`."""
@@ -136,9 +141,15 @@ class ChangeFinder:
         append_only: Container[bytes],
         rewritten: Container[bytes],
         held: Mapping[bytes, int],
+        used: Container[bytes],
     ) -> CopyChanges:
-        """`held` are descriptors of files that the run may have moved out. Raises OSError and ValueError."""
-        self._scan()
+        """Raises OSError and ValueError.
+
+        Args:
+            held: descriptors of files that the run may have moved out.
+            used: the decoys and hollow folders that it has used.
+        """
+        self._scan(used)
         self._check_stand_ins()
         if len(self.touched) > CHANGES_MAX:
             self._special = f"changed more than {CHANGES_MAX:,} files"
@@ -156,7 +167,7 @@ class ChangeFinder:
             return missed
         return list(dict.fromkeys(path.partition(b"/")[0] if path.startswith(b".") else path for path in missed))
 
-    def _scan(self) -> None:
+    def _scan(self, used: Container[bytes]) -> None:
         top = self._folder.stat()
         self._found = dict(self._walk())
         for path, status in ((b".", top), *self._found.items()):
@@ -166,11 +177,10 @@ class ChangeFinder:
             if path == b".":
                 continue
             laid = self._placed.get(path)
-            is_read_decoy = laid and laid.entry.is_file and status.st_atime_ns > UNREAD_NS
             if (
                 laid is None
                 or laid.stamp != stamp_of(status)
-                or is_read_decoy
+                or path in used
                 or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(laid, status))
             ):
                 self.touched.append(path)
@@ -199,7 +209,7 @@ class ChangeFinder:
                     continue
                 status = os.lstat(folder + b"/" + (path := prefix + name))
                 yield path, status
-                if stat.S_ISDIR(status.st_mode):
+                if stat.S_ISDIR(status.st_mode) and not ((laid := self._placed.get(path)) and laid.is_hollow):
                     if status.st_mode & 0o500 != 0o500:
                         self._file(path).chmod(status.st_mode | 0o700)
                     waiting.append(path + b"/")

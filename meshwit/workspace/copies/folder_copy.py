@@ -25,9 +25,11 @@ from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
 from meshwit.workspace.copies.cleaner_traces import Bait
 from meshwit.workspace.copies.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
+from meshwit.workspace.copies.decoys import make_decoy, make_hollow_folder, stopping_readers, was_used
 from meshwit.workspace.copies.parent_folders import Lineage, ParentFolders
 from meshwit.workspace.copies.placeholders import (
     OLD_ACCESS_NS,
+    OLD_CHANGE_NS,
     AccessRecording,
     Placeholders,
     make_guard,
@@ -36,6 +38,7 @@ from meshwit.workspace.copies.placeholders import (
 )
 from meshwit.workspace.copies.snapshots import NotPortableError
 from meshwit.workspace.entries import (
+    Completeness,
     ContentPacker,
     Entries,
     EntryKind,
@@ -151,6 +154,36 @@ class Workspace:
             )
             self._watched.update(_parent(path) for path, laid in self._placed.items() if _misleads(path, laid))
 
+    def find_needs(self, offered: int, *, is_final: bool = False) -> tuple[Completeness, list[bytes]]:
+        """What the caller must add before a run may start in a copy on another device, and for which stand-ins.
+
+        Args:
+            offered: the `Completeness` that the caller has provided, as far as it could.
+            is_final: the run cannot be repeated, so it should not come across false content.
+
+        Raises:
+            OSError: a run could miss a file unnoticed, and the caller cannot help that.
+        """
+        omitted = {path: laid for path, laid in self._placed.items() if laid.entry.kind is EntryKind.OMITTED}
+        if self._source or not (omitted or self._watched) or all(self.recording):
+            return Completeness.USUAL, []
+        decoys = [path for path, laid in omitted.items() if self._is_decoy(path, laid) and laid.entry.size]
+        hollow = [path for path, laid in omitted.items() if laid.is_hollow]
+        partial = {path for path in self._watched if path == b"." or path in self._placed}
+        ends = {path for path in partial - {b"."} if self._placed[path].entry.kind is EntryKind.FILE}
+        decoys, partial = decoys + ([] if self.recording.files else sorted(ends)), partial - ends
+        if decoys and (is_final or not self.recording.files) and offered < Completeness.CONTENTS:
+            return Completeness.CONTENTS, decoys
+        if (hollow or (partial and not self.recording.folders)) and offered < Completeness.NAMES:
+            return Completeness.NAMES, hollow or sorted(partial)
+        unnoticed = [] if self.recording.files else decoys
+        if not self.recording.folders:  # searches skip hidden folders, of which `.git` is often too large to list
+            unnoticed += (path for path in (*hollow, *partial) if path == b"." or b"/." not in b"/" + path)
+        if unnoticed:
+            cause = f"so it would not notice if a run needed {display_path(min(unnoticed))}"
+            raise OSError(f"its disk records no access times, {cause}; name that path, or add it with --with")
+        return Completeness.USUAL, []
+
     def date_folders(self, entries: Entries) -> None:
         """Give the folders among these entries their times, which laying out their contents has changed."""
         for path, entry in entries.items():
@@ -196,7 +229,13 @@ class Workspace:
         for path in named if SYSTEM.can_remove_open_files and not self._source else ():
             if (laid := self._placed.get(path)) and laid.entry.kind is EntryKind.FILE and len(self._held) < 200:
                 self._held[path] = open_descriptor(self.folder / os.fsdecode(path), os.O_RDONLY)
-        with self._placeholders.serving() as on_start:
+        decoys = [self.folder / os.fsdecode(path) for path, laid in self._placed.items() if self._is_decoy(path, laid)]
+        with self._placeholders.serving() as serve, stopping_readers(decoys) as watch:
+
+            def on_start(stop_run: Callable[[], None]) -> None:
+                serve(stop_run)
+                watch(stop_run)
+
             yield on_start
 
     def collect(
@@ -228,8 +267,9 @@ class Workspace:
             finder.watch(self.recording, self._watched, os.fsencode(self.root), real_root, is_home=bool(self._source))
         else:
             finder.look_for(os.fsencode(self.private))
+        used = {path for path, laid in self._placed.items() if self._is_used_decoy(path, laid)}
         try:
-            result = finder.find(packer, append_only, rewritten, self._held)
+            result = finder.find(packer, append_only, rewritten, self._held, used)
         finally:
             while self._held:
                 os.close(self._held.popitem()[1])
@@ -240,6 +280,8 @@ class Workspace:
             outside, is_approximate = self._parents.find_use(), self._parents.is_approximate
             self._lineage = None if outside else self._lineage
         self._remove(finder.touched)
+        for path in self._placed:
+            self._rearm(path)
         findings = msgspec.structs.replace(
             result.findings, outside=outside or result.findings.outside, is_approximate=is_approximate
         )
@@ -257,11 +299,20 @@ class Workspace:
 
     def _is_changed(self, path: bytes) -> bool:
         placed = self._placed.get(path)
+        if placed and self._is_used_decoy(path, placed):
+            return True  # replacing it would hide the miss
         try:
             status = os.lstat(self.folder / os.fsdecode(path))
         except OSError:
             return placed is not None or (b"/" in path and self._is_changed(path.rpartition(b"/")[0]))
         return placed is None or placed.stamp != stamp_of(status)
+
+    def _is_used_decoy(self, path: bytes, laid: LaidOut) -> bool:
+        is_candidate = laid.is_hollow or self._is_decoy(path, laid)
+        return is_candidate and was_used(self.folder / os.fsdecode(path), is_folder=laid.is_hollow)
+
+    def _is_decoy(self, path: bytes, laid: LaidOut) -> bool:
+        return laid.entry.is_file and not laid.is_guard and path not in self._placeholders
 
     def _place_missing(self, wanted: Entries) -> None:
         missing = sorted(wanted.keys() - self._placed.keys())
@@ -290,7 +341,7 @@ class Workspace:
         elif wanted.kind is EntryKind.LINK and isinstance(wanted.content, bytes):
             file.symlink_to(os.fsdecode(wanted.content))
         elif wanted.kind is EntryKind.OMITTED and not (wanted.is_file and self._source):
-            is_guard = not (self._make_placeholder(path, file, wanted) or self._make_decoy(file, wanted))
+            is_guard = not (self._make_placeholder(path, file, wanted) or self._make_decoy(path, file, wanted))
         elif wanted.content is not None and wanted.kind is not EntryKind.OMITTED:
             with open_content(wanted.content, self._store) as original, file.open("xb") as copy:
                 shutil.copyfileobj(original, copy, _CHUNK_BYTES)
@@ -306,29 +357,36 @@ class Workspace:
                 entry, is_guard = PathEntry(EntryKind.OMITTED), True
         if is_guard:
             self._guards += 1
-            if not make_guard(file, self.private / f"omitted-{self._guards}"):
+            if not (
+                (self._source or self.recording.links) and make_guard(file, self.private / f"omitted-{self._guards}")
+            ):
                 if self._source:
                     raise NotPortableError(f"works beside {display_path(path)}, which cannot be copied")
-                return
+                make_hollow_folder(file)
         status = file.lstat()
         ownership = (
             read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
         )
         self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard, digest)
+        self._rearm(path)
+
+    def _rearm(self, path: bytes) -> None:
+        """Forget our own look at a decoy, which some disks record; see `file_times`."""
+        if self._is_used_decoy(path, self._placed[path]):
+            reset_access_time(file := self.folder / os.fsdecode(path), file.lstat())
 
     def _make_placeholder(self, path: bytes, file: Path, entry: PathEntry) -> bool:
         if entry.is_file and self._has_leases:
             self._has_leases = self._placeholders.make(path, file, entry)
         return entry.is_file and self._has_leases
 
-    def _make_decoy(self, file: Path, entry: PathEntry) -> bool:
-        if not (
-            entry.is_file and entry.size == 1 and self.allows_decoys and self._is_watching and self.recording.files
-        ):
+    def _make_decoy(self, path: bytes, file: Path, entry: PathEntry) -> bool:
+        # A search for files skips a guard, and only a copy that watches its folders would notice that.
+        is_preferred = self.allows_decoys if self._is_watching else not _is_hidden(path)
+        if not entry.is_file or (self.recording.links and not (is_preferred and self.recording.files)):
             return False
-        with file.open("xb") as decoy:
-            decoy.write(b"\0")
-        _set_attributes(file, entry)
+        make_decoy(file, entry.size, entry.modified_ns or OLD_CHANGE_NS)
+        file.chmod(entry.mode | 0o400)
         return True
 
     def _copy_original(self, path: bytes, file: Path, *, is_named: bool) -> tuple[PathEntry, bytes]:
@@ -412,7 +470,11 @@ def _fits(laid: LaidOut, wanted: PathEntry | None) -> bool:
 
 def _misleads(path: bytes, laid: LaidOut) -> bool:
     """A search for files skips a guard. Most also skip hidden files."""
-    return laid.is_guard and laid.entry.is_file and not path.rpartition(b"/")[2].startswith(b".")
+    return laid.is_guard and laid.entry.is_file and not _is_hidden(path)
+
+
+def _is_hidden(path: bytes) -> bool:
+    return path.rpartition(b"/")[2].startswith(b".")
 
 
 def _parent(path: bytes) -> bytes:

@@ -1,19 +1,21 @@
 """The folders above a copy. They have the real depth, so that a run which reaches above the folder is noticed.
 
 On the caller's device their entries are links to the real ones. Hidden folders such as `.git` describe the tree by its
-real paths, so they get guards instead. On the owner's other devices all entries are guards.
+real paths, so they get guards instead. On the owner's other devices all entries are guards. Where links
+or guards do not work, `decoys` take their place.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-from itertools import starmap
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from meshwit.system.disks.file_times import read_times
 from meshwit.system.file_copies import link_to
-from meshwit.workspace.copies.placeholders import OLD_ACCESS_NS, AccessRecording, make_guard
+from meshwit.workspace.copies.decoys import make_decoy, make_hollow_folder
+from meshwit.workspace.copies.placeholders import OLD_ACCESS_NS, OLD_CHANGE_NS, AccessRecording, make_guard
 from meshwit.workspace.copies.snapshots import NotPortableError
 from meshwit.workspace.folder_listing import ENTRIES_MAX, Audience
 from meshwit.workspace.paths import join_inside
@@ -23,7 +25,10 @@ NAMES_MAX: Final = 1000
 _REPOSITORIES: Final = (b".git", b".hg", b".svn")
 
 Lineage: TypeAlias = list[tuple[bytes, list[bytes]]]
-"""From the root to the folder: the name of each step, and the other names beside it."""
+"""From the root to the folder: the name of each step, and the other names beside it.
+
+For other devices, a folder is listed a second time with a final `/`. Earlier releases skip that as an invalid name.
+"""
 
 
 def describe_lineage(folder: Path, audience: Audience) -> Lineage:
@@ -31,13 +36,21 @@ def describe_lineage(folder: Path, audience: Audience) -> Lineage:
     lineage: Lineage = []
     for path in reversed([folder, *folder.parents][:-1]):
         names: list[bytes] = []
-        with contextlib.suppress(OSError):
-            names = os.listdir(os.fsencode(path.parent)) if audience > Audience.OTHERS else []
+        folders: set[bytes] = set()
+        if audience > Audience.OTHERS:
+            with contextlib.suppress(OSError), os.scandir(os.fsencode(path.parent)) as entries:
+                for entry in entries:
+                    names.append(entry.name)
+                    if entry.is_dir(follow_symlinks=False):  # a link may lead to a drive that does not answer
+                        folders.add(entry.name)
         if audience >= Audience.HOME and len(names) > ENTRIES_MAX:
             raise NotPortableError(f"works below {path.parent}, which has too many files to link")
         name = b"folder" if audience is Audience.OTHERS else os.fsencode(path.name)
         others = sorted(set(names) - {name}, key=lambda other: (not other.startswith(b"."), other))
-        lineage.append((name, others if audience >= Audience.HOME else others[:NAMES_MAX]))
+        if audience < Audience.HOME:
+            others = others[:NAMES_MAX]
+            others += [other + b"/" for other in others if other in folders]
+        lineage.append((name, others))
     return lineage
 
 
@@ -74,34 +87,45 @@ class ParentFolders:
         copy.rename(self.folder)
         for level, (_, others) in enumerate(reversed(lineage)):
             parent, prefix = self.folder.parents[level], b"../" * (level + 1)
+            folders = {other[:-1] for other in others if other.endswith(b"/")}
             for other in others:
                 with contextlib.suppress(FileExistsError, ValueError):  # not a separate, valid name on this system
                     original = real and real.parents[level] / os.fsdecode(other)
-                    self._add(join_inside(parent, other), prefix + other, original)
+                    self._add(join_inside(parent, other), prefix + other, original, is_folder=other in folders)
             self._parents[parent] = prefix, set(os.listdir(os.fsencode(parent)))
             self._names[parent] = prefix[:-1]
-            os.utime(parent, ns=(OLD_ACCESS_NS, OLD_ACCESS_NS))  # so that even a coarse clock shows a change
-        self._watched = [  # each run checks all of them, so they are prepared
-            (os.fsencode(path), recording.folders if path in self._parents else recording.links) for path in self._names
-        ]
-        self._stamps = list(starmap(_stamp, self._watched))
+            os.utime(parent, ns=(OLD_ACCESS_NS, OLD_CHANGE_NS))  # so that even a coarse clock shows a change
+        self._watched = list(map(os.fsencode, self._names))  # each run checks all of them, so they are prepared
+        self._stamps = list(map(_stamp, self._watched))
 
-    def _add(self, path: Path, name: bytes, original: Path | None) -> None:
-        is_folder = original is not None and os.path.isdir(original)
+    def _add(self, path: Path, name: bytes, original: Path | None, *, is_folder: bool) -> None:
+        is_folder |= original is not None and os.path.isdir(original)
         if original is None or (is_folder and path.name.startswith(".") and self._recording.links):
-            if make_guard(path, self._missing):
-                self._names[path] = name
+            if not (self._recording.links and make_guard(path, self._missing)):
+                self._add_decoy(path, is_folder=is_folder)
+            self._names[path] = name
         elif os.fsencode(path.name) in _REPOSITORIES:
             self.is_approximate = True
         else:
             try:
                 link_to(original, path, is_folder=is_folder)
+            except FileExistsError:
+                raise
             except OSError:
                 self.is_approximate = True
+                self._add_decoy(path, is_folder=is_folder)
+                self._names[path] = name
+
+    def _add_decoy(self, path: Path, *, is_folder: bool) -> None:
+        """False content is worse than none if nothing shows its use. A link without a target at least fails to open."""
+        if self._recording.files:
+            (make_hollow_folder if is_folder else make_decoy)(path)
+        else:
+            make_guard(path, self._missing)
 
     def find_use(self) -> bytes:
         """A path above the folder that has been changed, listed or missed; empty if there is none."""
-        stamps = zip(self._names, self._stamps, starmap(_stamp, self._watched), strict=True)
+        stamps = zip(self._names, self._stamps, map(_stamp, self._watched), strict=True)
         used = [path for path, before, now in stamps if before != now]
         for parent in filter(self._parents.__contains__, used):
             prefix, names = self._parents[parent]
@@ -111,9 +135,8 @@ class ParentFolders:
         return max((self._names[path] for path in used), key=len, default=b"")
 
 
-def _stamp(path: bytes, is_recorded: bool) -> tuple[int, ...]:
+def _stamp(path: bytes) -> tuple[int, ...]:
     try:
-        status = os.lstat(path)
+        return read_times(path)
     except OSError:
         return ()
-    return status.st_mtime_ns, status.st_atime_ns * is_recorded

@@ -4,10 +4,10 @@ A **placeholder** is an empty, sparse file with the size, mode and time of the o
 tests of existence are right, and a process that opens it waits. On the caller's device it is then filled. Elsewhere the
 run is stopped before it can read anything.
 
-A **decoy** is one byte whose access time shows a read. Sandboxes have no leases, and false content is harmless there.
-
 A **guard** is a dangling link, whose access time shows whether a run followed it. It stands for a folder that is not
-listed, and for a file where the other kinds do not work.
+listed, and for a file where there are no leases.
+
+Where neither works, a copy uses `decoys`. So do sandboxes, which have no leases, and where false content is harmless.
 """
 
 from __future__ import annotations
@@ -22,10 +22,13 @@ from typing import Final, NamedTuple
 
 from meshwit.system import file_leases
 from meshwit.system.disks.descriptors import open_descriptor
+from meshwit.system.disks.file_times import read_times
 from meshwit.workspace.entries import PathEntry
 
 OLD_ACCESS_NS: Final = 400_000_000 * 10**9
 """A time in 1982, which every disk can store. `relatime` updates an access time that precedes the last change."""
+OLD_CHANGE_NS: Final = OLD_ACCESS_NS + 2 * 10**9
+"""For stand-ins without a time of their own. APFS updates only an access time that precedes the last change."""
 UNREAD_NS: Final = OLD_ACCESS_NS + 10**17
 """A later access time shows a use. Disks round the old one, so it is not compared exactly."""
 FILL_S_MAX: Final = 20.0
@@ -54,7 +57,7 @@ def probe_access_times(folder: Path) -> AccessRecording:
     os.path.exists(link)
 
     def is_recorded(path: Path) -> bool:
-        return os.lstat(path).st_atime_ns > UNREAD_NS
+        return read_times(path).accessed_ns > UNREAD_NS
 
     return AccessRecording(is_recorded(file), is_recorded(folder), has_guard and is_recorded(link))
 
@@ -74,7 +77,7 @@ def make_guard(path: Path, target: Path) -> bool:
         raise
     except OSError:
         return False
-    os.utime(path, ns=(OLD_ACCESS_NS, OLD_ACCESS_NS + 2 * 10**9), follow_symlinks=False)
+    os.utime(path, ns=(OLD_ACCESS_NS, OLD_CHANGE_NS), follow_symlinks=False)
     return True
 
 

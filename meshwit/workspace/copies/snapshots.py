@@ -101,6 +101,7 @@ class FolderSnapshot:
         store: None to describe files without reading them.
         earlier: the previous snapshot, whose blobs are reused.
         unsent: the entries for the placeholders of a stand-in.
+        lists_all: see `FolderListing`.
 
     Attributes:
         survey: what every run sees.
@@ -116,10 +117,11 @@ class FolderSnapshot:
         audience: Audience = Audience.OTHERS,
         earlier: FolderSnapshot | None = None,
         unsent: Entries | None = None,
+        lists_all: bool = False,
     ) -> None:
         self._unsent = unsent or {}
         self._folder, self._store, self._audience = folder, store, audience
-        self._listing = FolderListing(folder, audience)
+        self._listing = FolderListing(folder, audience, lists_all=lists_all)
         self._lock = threading.RLock()
         self._blobs: dict[tuple[str, int, int], StoredContent] = earlier._blobs if earlier else {}
         self._layer = lru_cache(256)(self._read_layer)

@@ -1,0 +1,37 @@
+"""Reads the times of a path without opening it.
+
+On Windows, `os.lstat` opens the file, which some disks record as an access. Those of Wine do.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import sys
+from typing import Final, NamedTuple
+
+from meshwit.lazy import lazy_module
+
+_ctypes = lazy_module("ctypes")
+_ATTRIBUTE_DATA: Final = struct.Struct("<I3Q2I")
+"""`WIN32_FILE_ATTRIBUTE_DATA`: the attributes, the times of creation, access and change, and the size."""
+_UNIX_EPOCH: Final = 116_444_736_000_000_000
+"""In the unit of Windows: 100 ns since 1601."""
+
+
+class FileTimes(NamedTuple):
+    """When a path was last read and written."""
+
+    accessed_ns: int
+    modified_ns: int
+
+
+def read_times(path: os.PathLike[str] | bytes) -> FileTimes:
+    """Does not follow a link. Raises OSError."""
+    if sys.platform == "win32":
+        data = _ctypes.create_string_buffer(_ATTRIBUTE_DATA.size)
+        if _ctypes.windll.kernel32.GetFileAttributesExW(os.fsdecode(path), 0, data):
+            accessed, modified = _ATTRIBUTE_DATA.unpack(data.raw)[2:4]
+            return FileTimes((accessed - _UNIX_EPOCH) * 100, (modified - _UNIX_EPOCH) * 100)
+    status = os.lstat(path)
+    return FileTimes(status.st_atime_ns, status.st_mtime_ns)
