@@ -7,7 +7,7 @@ import os
 import posixpath
 import secrets
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 else:
     manifest = lazy_module("meshwit.workspace.ahead.manifest")
 
+ALIKE_MAX: Final = 200
+"""Beyond this number of files of one kind, a repeat gets their whole folder, since each path costs a layer."""
 _SHARED_INLINE_BYTES: Final = 2000
 """Larger parts that all requests share become a blob."""
 _SET_BY_SHELL: Final = {"SHLVL": "1", "_": "meshwit"}
@@ -232,7 +234,8 @@ class CallerFolder:
             if not (options.in_place or is_alone):
                 patterns = self._patterns(needs, options, course.extra)
                 if audience < Audience.HOME and not is_for_views:
-                    sent = patterns if course.place is RunPlace.ANYWHERE else self._patterns(needs, options, ())
+                    may_leave = course.place is RunPlace.ANYWHERE or self.may_send(sorted(course.extra))
+                    sent = patterns if may_leave and audience is Audience.OWNER else self._patterns(needs, options, ())
                     sent = [*sent, "."] if self._sends_all and audience is Audience.OWNER else sent
                     view, fields = self._read_for_others(needs, sent, audience)
         except NotPortableError as reason:
@@ -330,6 +333,21 @@ class CallerFolder:
     def _find_needs(self, command: str, values: Sequence[str], options: CommandOptions) -> CommandNeeds:
         return CommandNeeds(command, self.folder, self._environment, values, options.local_paths)
 
+    def add_alike(self, missed: Sequence[bytes], earlier: Collection[bytes]) -> list[bytes]:
+        """Extend the paths that a run has missed, if it missed one of the same folder and extension before.
+
+        A run is stopped at its first miss, so one that reads all of `*.csv` would need a repeat for each file.
+        """
+        found = dict.fromkeys(missed)
+        for folder, extension in set(map(_kind_of, missed)) & set(map(_kind_of, earlier)):
+            with contextlib.suppress(OSError):
+                names = os.listdir(os.path.join(os.fsencode(self.folder), folder))
+                paths = (posixpath.join(folder, name) for name in sorted(names) if not name.startswith(b"."))
+                alike = [path for path in paths if extension and _kind_of(path) == (folder, extension)]
+                alike = alike if len(alike) <= ALIKE_MAX else [folder or b"."]
+                found |= dict.fromkeys(alike if self.may_send(alike) else ())
+        return list(found)
+
     def _patterns(self, needs: CommandNeeds, options: CommandOptions, extra: Iterable[bytes]) -> list[str]:
         if options.live:  # a copy shows its changes only at the end
             raise NotPortableError("has live files")
@@ -386,6 +404,10 @@ class CallerFolder:
 
     def _share(self, data: bytes) -> Content:
         return ContentPacker(self.store, _SHARED_INLINE_BYTES).data(data)
+
+
+def _kind_of(path: bytes) -> tuple[bytes, bytes]:
+    return posixpath.dirname(path), posixpath.splitext(path)[1].lower()
 
 
 def included_pattern(folder: Path, path: str) -> str:

@@ -205,6 +205,8 @@ class Settlement:
             logged = log(outcome, cache=CacheUse(is_hit=bool(run.restored)))
             if run.restored:  # nothing has run, so this is no repeat
                 return run.course._replace(may_restore=False, cause=outcome.detail)
+            if outcome.reason is DiscardReason.UNSENT:
+                outcome = outcome._replace(paths=self._folder.add_alike(outcome.paths, run.course.extra))
             if (course := policy.plan_repeat(run.course, outcome, attempt, reply.device)) is None:
                 remedy = f"; {find_remedy(outcome.reason, logged.path)}" if outcome.reason in _AVOIDABLE else ""
                 return f"{NOT_APPLIED}: it {outcome.detail}{remedy}"

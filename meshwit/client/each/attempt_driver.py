@@ -48,7 +48,8 @@ class AttemptDriver:
         self, command: str, values: Sequence[str], options: CommandOptions, stdin: bytes, course: RunCourse
     ) -> PreparedRun:
         """Build the request for an attempt, with its files if it may need a copy. Raises OSError and ValueError."""
-        may_be_copied = self._allows_copies and course.place is RunPlace.ANYWHERE and self._streams.may_be_copied
+        may_leave = course.place is RunPlace.ANYWHERE or not self.policy.has_home
+        may_be_copied = self._allows_copies and may_leave and self._streams.may_be_copied
         return self._streams.folder.prepare(command, values, options, stdin, course=course, may_be_copied=may_be_copied)
 
     def look_up(self, prepared: PreparedRun) -> PreparedRun:

@@ -70,7 +70,7 @@ class StepRuns:
     @cached_property
     def _folder(self) -> CallerFolder:
         variables = {name: value for name, value in os.environ.items() if name in ("HOME", "LANG", "LC_ALL", "PATH")}
-        folder = CallerFolder(self._context.resolve("."), self._context.blobs, variables)
+        folder = CallerFolder(self._context.resolve("."), self._context.blobs, variables, Audience.OWNER)
         folder.roots = find_roots(self.variables or os.environ)
         return folder
 
