@@ -1,8 +1,8 @@
 """Tests meshwit as on another system. Needs root on Debian for x64, and for `windows` and `arm` also micromamba.
 
 Builds that system's Python, or reuses the one in `MESHWIT_TEST_SYSTEMS`. Then runs `scenarios.py` with it as a peer,
-and a part of the test suite with it as the interpreter. Arguments after `--` select other tests for that interpreter,
-and skip the scenarios.
+for Windows also `like_loop.py` and `readme_examples.py`, and a part of the test suite with it as the interpreter.
+Arguments after `--` select other tests for that interpreter, and skip the scenarios.
 
 `booted` builds a whole Debian machine instead, and runs `booted/scenarios.py`. Arguments after `--` go to pytest, as
 in `-k power`.
@@ -26,9 +26,11 @@ from tests.systems.guests import GUESTS, WINE_ENDED, build_folder
 
 HERE = Path(__file__).parent
 TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis", "pip")
+ACROSS_SYSTEMS = ("like_loop.py", "readme_examples.py")
 SHORT_SUITE = (
     "tests/system",
     "tests/test_whole_files.py",
+    "tests/client/test_windows_conventions.py",
     "tests/workspace/test_copies_across_systems.py",
     "tests/bench/test_load.py",
     "tests/peer/exec/test_shared_memory.py",
@@ -38,13 +40,15 @@ SHORT_SUITE = (
 
 def build(system: str, *, full: bool) -> int:
     """Build or update the Python of a system. Returns the exit code."""
-    command = [HERE / "build.sh", system, build_folder(system), *TEST_TOOLS]
+    programs = ["imageio-ffmpeg"] if full and system == "windows" else []
+    command = [HERE / "build.sh", system, build_folder(system), *TEST_TOOLS, *programs]
     return subprocess.call(command, env=os.environ | {"EXTRAS": "test" if full else ""})
 
 
 def run_scenarios(system: str, *, full: bool) -> int:
     """Run the mixed mesh up to the first failure, after which each test could wait for long. Returns the exit code."""
-    command = [sys.executable, "-m", "pytest", "-vx", HERE / "scenarios.py", "-m", "" if full else "not long"]
+    files = [HERE / name for name in ("scenarios.py", *(ACROSS_SYSTEMS if system == "windows" else ()))]
+    command = [sys.executable, "-m", "pytest", "-vx", *files, "-m", "" if full else "not long"]
     return subprocess.call(command, env=os.environ | {"MESHWIT_TEST_GUEST": system}, cwd=ROOT)
 
 

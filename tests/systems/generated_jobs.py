@@ -65,6 +65,8 @@ STEPS = (
     "with tarfile.open(fileobj=io.BytesIO(), mode='w') as packed: packed.add(path); yield packed.getnames()",
     "Path(out + '.part').write_bytes(b'new\\r\\n\\x1a'); os.replace(out + '.part', out + '.old')",
     "os.remove(out + '.stale'); yield exists(out + '.stale')",
+    "os.rename(out + '.pic', out + '.PIC'); yield exists(out + '.pic'), getsize(out + '.PIC')",
+    "os.remove(out + '.bak'); Path(out + '.BAK').write_text('é')",
 )
 WINDOWS_STEPS = (
     "with open(str(path).swapcase()) as file: yield file.read()",
@@ -159,7 +161,7 @@ def build(seed: int, folder: Path, kind: str = "", pause_s: float = 0.0) -> Case
     for path in (*inputs, "data/Sub dir/deep.CSV", "data/Sub dir/Deeper.csv", "settings.ini", ".hidden"):
         (folder / path).write_text("".join(f"{line}\n" for line in chance.choices(LINES, k=3)))
     for stem in stems:
-        for ending in (".old", ".stale", ".log"):
+        for ending in (".old", ".stale", ".log", ".pic", ".bak"):
             (folder / "out" / (stem + ending)).write_bytes(chance.randbytes(20) + b"\r\n")
     for stem in STEMS:
         place = chance.choice(("Bilder", "Bilder/Früher"))

@@ -78,11 +78,12 @@ class Guest(Device):
         self.host.end()
         self.stop()
 
-    def run_python(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run Python in its folder. Output goes to files, since background processes of Wine keep pipes open."""
+    def run_python(self, *arguments: str, folder: Path | None = None) -> subprocess.CompletedProcess[str]:
+        """Run Python, by default in its folder. Output goes to files: background processes of Wine keep pipes open."""
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
-            process = self.host.popen([self.python, *arguments], env=self.environment, cwd=self.folder, **streams)
+            command = [self.python, *arguments]
+            process = self.host.popen(command, env=self.environment, cwd=folder or self.folder, **streams)
             code = process.wait(PATIENCE_S)
             out.seek(0)
             err.seek(0)

@@ -147,7 +147,7 @@ def test_readme_python_examples(guest):
 
 
 @from_each_side
-def test_paths_become_native(pair, order):
+def test_paths_keep_the_callers_spelling(pair, order):
     caller, receiver = pair[::order]
     printed = caller.execute(f"""
 import meshwit
@@ -158,7 +158,7 @@ with meshwit.Executor() as executor:
     print(there.submit(str, Path("a/b")).result())
     assert there.submit(Path, "a", "b").result() == Path("a/b")
 """)
-    assert printed.strip() == ("a\\b" if receiver.capabilities["os"] == "windows" else "a/b")
+    assert printed.strip() == ("a\\b" if caller.capabilities["os"] == "windows" else "a/b")
 
 
 @from_each_side
@@ -168,14 +168,14 @@ def test_functions_and_programs_use_the_callers_files(pair, order):
     (data / "a b.txt").write_text("input")
     (data.parent / "tag.py").write_text("""
 import os, sys, pathlib
-pathlib.Path(sys.argv[2]).write_text(pathlib.Path(sys.argv[1]).read_text() + os.sep)
+pathlib.Path(sys.argv[2]).write_text(pathlib.Path(sys.argv[1]).read_text() + os.name)
 """)
     caller.execute("""
 import os, subprocess, sys, meshwit
 from pathlib import Path
 
 def tag():
-    Path("data/function.out").write_text(Path("data/a b.txt").read_text() + os.sep)
+    Path("data/function.out").write_text(Path("data/a b.txt").read_text() + os.name)
     return "python" if os.name == "nt" else "python3"
 
 os.chdir("work")
@@ -184,7 +184,7 @@ with meshwit.Executor(requires="not home") as executor:
 words = ["--requires", "not home", python, "tag.py", "{}", "{.}.out", ":::", "data/a b.txt"]
 subprocess.run([sys.executable, "-m", "meshwit", "each", *words], check=True)
 """)
-    expected = "input\\" if receiver.capabilities["os"] == "windows" else "input/"
+    expected = "inputnt" if receiver.capabilities["os"] == "windows" else "inputposix"
     for file in (data / "function.out", data / "a b.out"):
         assert file.read_text() == expected
         assert not file.stat().st_mode & 0o002

@@ -241,10 +241,13 @@ class ForeignFiles:
             self._refuse(_file_reason(f"{relative}: {reason}"))
         return path if spelled == relative else self._folder + spelled if os.path.isabs(path) else spelled
 
-    def check_target(self, path: str) -> None:
-        """Refuse a new name that only differs in case from an existing one. The copy would keep the old spelling."""
-        if os.path.basename(self.spell(path)) != os.path.basename(path):
-            self._refuse(_file_reason(f"{path}: it changes the letter case of a name"))
+    def spell_target(self, source: str, target: str) -> str:
+        """As `spell`, for the new name of a file, which keeps the letter case in which the call writes it."""
+        folder, name = os.path.split(spelled := self.spell(target))
+        written = os.path.basename(self._to_device(target))
+        if written not in (name, "") and self._relative(spelled) != self._relative(self.spell(source)):
+            self._refuse(_file_reason(f"{target}: it replaces a file whose name has another letter case"))
+        return os.path.join(folder, written) if written else spelled
 
     def sort_listing(self, path: str, names: Sequence[str]) -> list[str] | None:
         """The names in a folder, in the order of the caller's disk; None for a folder of this device."""

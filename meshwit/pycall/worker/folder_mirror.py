@@ -101,17 +101,14 @@ class FolderMirror:
             self._spellings = CallSpellings(
                 workspace.folder, system, lambda paths: access.ask(Spell(paths, system.name)).spellings
             )
-            self._spellings.note_present(() if system.ignores_case else workspace.entries())
+            self._spellings.note_fetched(() if system.ignores_case else workspace.entries())
 
     def spell(self, path: bytes) -> bytes:
         """The path in the copy that means what this one does on the caller's disk. Also raises OtherCaseError."""
         if self._spellings is None:
             return path
         if self._caller_ignores_case:
-            spelled = self._spellings.resolve(path)
-            if spelled != path and self._is_removed(spelled):
-                raise ValueError("it has removed that file, and names it in another letter case")
-            return spelled
+            return self._spellings.resolve(path)
         if (twin := self._spellings.find_confusable(path)) and twin not in self._checked_at:
             left = (each for each in self._workspace.entries() if (each + b"/").startswith(twin + b"/"))
             self._workspace.update(dict.fromkeys(left, PathEntry(EntryKind.ABSENT)))  # an earlier call has used them
@@ -173,9 +170,6 @@ class FolderMirror:
         for path in set(stale) - found.keys():
             del self._checked_at[path]
 
-    def _is_removed(self, path: bytes) -> bool:
-        return not os.path.lexists(self._workspace.folder / os.fsdecode(path)) and path in self._workspace.entries()
-
     def _take(self, described: Entries) -> None:
         entries = self._workspace.outdated(described)
         for path in self._appended & self.written:  # may be open, and look unchanged until its buffer is flushed
@@ -189,8 +183,8 @@ class FolderMirror:
                 entries |= self._access.ask(Read(wanted)).entries
                 wanted, size = {}, 0
         self._workspace.update(entries)
-        if self._spellings and not self._caller_ignores_case:
-            self._spellings.note_present(path for path, each in entries.items() if each.kind is not EntryKind.ABSENT)
+        if self._spellings:
+            self._spellings.note_fetched(path for path, each in described.items() if each.kind is not EntryKind.ABSENT)
         self._workspace.date_folders({path: entry for path, entry in described.items() if path not in self._checked_at})
         now = time.monotonic()
         self._checked_at |= {path: now for path, each in described.items() if each.kind is not EntryKind.OMITTED}

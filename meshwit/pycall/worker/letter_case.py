@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -28,6 +29,7 @@ class CallSpellings:
         self._system_name = system.name if system.ignores_case else SYSTEM.name
         self._listed: dict[bytes, bytes] = {b".": b"."}
         self._used: dict[str, bytes] = {}
+        self._fetched: set[bytes] = set()
 
     def look_up(self, paths: Iterable[bytes]) -> None:
         """Ask for several paths at once. Raises as `ask`."""
@@ -40,18 +42,23 @@ class CallSpellings:
         """Note paths that are spelled as the caller's folder lists them."""
         self._listed.update((path, path) for path in paths)
 
-    def note_present(self, paths: Iterable[bytes]) -> None:
-        """Note paths that are in the copy."""
-        self._used.update((self._key(path), path) for path in paths)
+    def note_fetched(self, paths: Iterable[bytes]) -> None:
+        """Note paths of the caller that are in the copy."""
+        for path in paths:
+            self._used[self._key(path)] = path
+            self._fetched.add(path)
 
     def resolve(self, path: bytes) -> bytes:
         """For a caller that ignores case: the name that the file has there, or that the call has given it here."""
         self.look_up([path])
         resolved = b""
-        for name in self._listed[path].split(b"/"):
-            resolved += b"/" * bool(resolved) + name
-            resolved = self._find_twin(resolved) or resolved
-        self.note_listed([resolved])
+        for written, listed in zip(path.split(b"/"), self._listed[path].split(b"/"), strict=True):
+            parent, resolved = resolved, posixpath.join(resolved, listed)
+            if resolved in self._fetched and not self._exists(resolved):  # the call has removed or renamed it
+                resolved = posixpath.join(parent, self._find_name(parent, written))
+            else:
+                resolved = self._find_twin(resolved) or resolved
+        self._listed.setdefault(resolved, self._listed[path])
         return resolved
 
     def find_confusable(self, path: bytes) -> bytes:
@@ -61,10 +68,17 @@ class CallSpellings:
     def _find_twin(self, path: bytes) -> bytes:
         """The spelling under which a path exists in the copy, if that is another one."""
         earlier = self._used.get(key := self._key(path), path)
-        if earlier != path and os.path.lexists(self._folder / os.fsdecode(earlier)):
+        if earlier != path and self._exists(earlier):
             return earlier
         self._used[key] = path
         return b""
+
+    def _find_name(self, folder: bytes, name: bytes) -> bytes:
+        names = os.listdir(os.fsencode(self._folder / os.fsdecode(folder))) if self._exists(folder) else []
+        return next((each for each in names if self._key(each) == self._key(name)), name)
+
+    def _exists(self, path: bytes) -> bool:
+        return os.path.lexists(self._folder / os.fsdecode(path))
 
     def _key(self, path: bytes) -> str:
         return case_key(os.fsdecode(path), self._system_name)

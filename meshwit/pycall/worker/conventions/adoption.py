@@ -43,4 +43,4 @@ class Conventions:
                 separators.install()
         if (system.is_windows or system.ignores_case) and not self._has_spelling:
             self._has_spelling = True
-            file_functions.spell_paths(guard.spell, guard.check_target)
+            file_functions.spell_paths(guard.spell, guard.spell_target)

@@ -20,8 +20,8 @@ _WITH_PATH: Final = (
 _WITH_TWO_PATHS: Final = ("rename", "replace", "link")
 
 
-def spell_paths(spell: Callable[[str], str], check_target: Callable[[str], None]) -> None:
-    """Pass every path through `spell`. `check_target` first sees the new name of a file that is renamed or linked."""
+def spell_paths(spell: Callable[[str], str], spell_target: Callable[[str, str], str]) -> None:
+    """Pass every path through `spell`, except that `spell_target` gets the old and the new name of a file."""
 
     def adapt(path: Any) -> Any:
         text = os.fspath(path) if isinstance(path, os.PathLike) else path
@@ -35,8 +35,9 @@ def spell_paths(spell: Callable[[str], str], check_target: Callable[[str], None]
 
     def wrap_two(original: Function) -> Function:
         def call(src: Any, dst: Any, *arguments: Any, **named: Any) -> Any:
-            check_target(os.fsdecode(dst))
-            return original(adapt(src), adapt(dst), *arguments, **named)
+            if named.get("src_dir_fd") is None and named.get("dst_dir_fd") is None:
+                src, dst = adapt(src), spell_target(os.fsdecode(src), os.fsdecode(dst))
+            return original(src, dst, *arguments, **named)
 
         return call
 
