@@ -16,7 +16,6 @@ from meshwit.pycall.pickling.used_names import computes_names, names_in
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
-_CONSTANT: Final = FIXED | {ModuleType}
 _MAIN: Final = ("__main__", "__mp_main__")
 _ABSENT: Final = object()
 
@@ -65,7 +64,7 @@ def parts_of(function: object) -> list[object] | None:
         values += each.__defaults__ or ()
         parts += [each, each.__code__, *values]
         for value in values:
-            if type(value) in _CONSTANT or value is _ABSENT:
+            if type(value) in FIXED or issubclass(type(value), ModuleType) or value is _ABSENT:
                 continue
             if isinstance(value, FunctionType | type) and value.__module__ not in _MAIN:
                 continue  # sent by name

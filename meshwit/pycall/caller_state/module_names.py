@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import ast
 import enum
-import warnings
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
+
+from meshwit.pycall.main_source import parse_source
 
 ALL: Final = ".*"
 """Suffix for a module or class whose attributes are set by computed names."""
@@ -185,15 +186,6 @@ def _changed_by(node: ast.AST, module: str) -> list[str]:
         case ast.Call(ast.Name("setattr"), [changed, *_]) if path := _path(changed):
             return [*path, path[-1] + ALL]
     return []
-
-
-def parse_source(text: str | bytes) -> ast.Module:
-    """Parse source; an empty tree if it is not valid Python."""
-    try:
-        with warnings.catch_warnings(action="ignore"):  # the caller has already seen them
-            return ast.parse(text)
-    except (SyntaxError, ValueError):  # a C module, or a cell with an error
-        return ast.Module([], [])
 
 
 def _literal(node: ast.expr) -> Any:

@@ -9,7 +9,6 @@ set. A full scan runs only when a watched name changes.
 
 from __future__ import annotations
 
-import contextlib
 import enum
 import io
 import logging
@@ -35,6 +34,7 @@ from meshwit.pycall.caller_state.module_names import (
     sources,
 )
 from meshwit.pycall.caller_state.watched_names import WatchedNames
+from meshwit.pycall.main_source import list_main_sources, read_source
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.fresh_callables import FIXED
 from meshwit.pycall.pickling.used_names import names_in
@@ -237,7 +237,7 @@ class ModuleSettings:
     def _text_of(self, name: str, module: ModuleType) -> _ModuleText:
         known = self._texts.get(name)
         if known is None or known.spec is not module.__spec__:  # reloaded
-            text = _read(module.__file__)
+            text = read_source(module.__file__)
             folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
             is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
             found = origins(text)
@@ -251,7 +251,7 @@ class ModuleSettings:
 
     def _read_program(self) -> bool:
         """Note the names that the main file assigns to, or new cells of a notebook. True if there was more text."""
-        cells = _main_sources()
+        cells = list_main_sources()
         if len(cells) == self._cells:
             return False
         self._cells = len(cells)
@@ -337,25 +337,6 @@ def _dumps(value: object) -> bytes:
         return dumps_by_value(value)
     data = file.getvalue()
     return dumps_by_value(value) if b"__main__" in data else data
-
-
-def _read(file: str | None) -> bytes:
-    with contextlib.suppress(OSError):
-        return Path(file or "").read_bytes()
-    return b""
-
-
-def _main_sources() -> list[str | bytes]:
-    """The notebook's cells so far, or the main source of any other caller."""
-    return vars(sys.modules["__main__"]).get("_ih") or [_main_text()]
-
-
-@cache
-def _main_text() -> bytes:
-    """The text of the caller's main file or of `python -c`; empty if there is none."""
-    if sys.argv[:1] == ["-c"] and len(sys.orig_argv) > len(sys.argv):
-        return os.fsencode(sys.orig_argv[-len(sys.argv)])
-    return _read(getattr(sys.modules["__main__"], "__file__", None))
 
 
 @cache

@@ -10,9 +10,11 @@ unchanged there.
 
 from __future__ import annotations
 
+import importlib
 import io
 import marshal
 import pickle
+import pkgutil
 import sys
 import weakref
 from collections import ChainMap
@@ -34,9 +36,16 @@ from meshwit.pycall.pickling.class_pickles import (
     list_keyword_hooks,
     make_class_without_hooks,
 )
-from meshwit.pycall.pickling.function_globals import complete_globals, optional_globals, reduce_context_variable
+from meshwit.pycall.pickling.function_globals import (
+    DeferredCall,
+    complete_globals,
+    optional_globals,
+    reduce_context_variable,
+)
+from meshwit.pycall.pickling.imported_objects import find_export, find_import, find_module_name, is_sent_by_name
 from meshwit.pycall.pickling.namespace_watch import NamespaceWatch
 from meshwit.pycall.pickling.native_paths import loads
+from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.pickling.process_generators import generator_reducers
 from meshwit.pycall.pickling.used_names import names_in, submodules
 
@@ -66,6 +75,11 @@ def dumps_by_value(
     )
     pickler.dump(value)
     return file.getvalue()
+
+
+def is_named_export(value: object) -> bool:
+    """True for an object of an installed package that `dumps_by_value` replaces by its name."""
+    return bool(name := find_export(value)) and is_sent_by_name(name, value, pickler_class(()).copy)
 
 
 class FunctionLoader:
@@ -152,10 +166,16 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
         )
 
         is_trial = False
+        is_round_trip = False
+        """Nothing is replaced by its name then, or the copy of an object could share parts with the original."""
 
         def reducer_override(self, value: Any) -> Any:
             if self.is_trial and isinstance(value, io.TextIOBase):
                 raise pickle.PicklingError("an open file")
+            if name := find_module_name(value):
+                return importlib.import_module, (name,)
+            if not self.is_round_trip and (name := find_export(value)) and is_sent_by_name(name, value, self.copy):
+                return pkgutil.resolve_name, (name,)
             try:
                 reduced = super().reducer_override(value)
             except NameError:
@@ -166,6 +186,8 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
             if isinstance(value, type):
                 _is_defined_here.setdefault(value, True)
                 complete_class(value, arguments, state, self._is_copyable)
+                if self.is_round_trip and not isinstance(value, EnumType) and _is_of_package(value):
+                    arguments = *arguments[:4], None, *arguments[5:]  # without its id, it is rebuilt as in a worker
                 if not isinstance(value, EnumType) and list_keyword_hooks(value.__bases__):
                     make, arguments = make_class_without_hooks, (make, *arguments)
                 return make, arguments, (set_state, state), None, None, set_up_class
@@ -186,6 +208,18 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
                 if name not in sent and is_copyable(value, OPTIONAL_BYTES_MAX):
                     sent[name] = value
             slots["_cloudpickle_submodules"] += submodules(sent.values(), names_in(function.__code__))
+            if not self.is_round_trip and function.__globals__ is vars(sys.modules["__main__"]):
+                for name, value in sent.items():
+                    if (place := find_import(value)) and is_sent_by_name(place, value, self.copy):
+                        sent[name] = DeferredCall(pkgutil.resolve_name, (place,))
+
+        @staticmethod
+        def copy(value: object) -> object:
+            file, buffers = io.BytesIO(), list[pickle.PickleBuffer]()
+            trial = Pickler(file, protocol=5, buffer_callback=buffers.append)
+            trial.is_trial = trial.is_round_trip = True
+            trial.dump(value)
+            return pickle.loads(file.getvalue(), buffers=buffers)
 
     def is_copyable(value: object, bytes_max: int = sys.maxsize) -> bool:
         trial = Pickler(_Sink(bytes_max), protocol=5)
@@ -203,6 +237,10 @@ _is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDiction
 _given_names: weakref.WeakKeyDictionary[type, set[str]] = weakref.WeakKeyDictionary()
 _initial_attributes: dict[type, dict[str, Any]] = {}
 """What an initializer has changed in classes. Each later pickle of such a class would reset that."""
+
+
+def _is_of_package(kind: type) -> bool:
+    return kind.__module__ != "__main__" and is_installed_module(sys.modules.get(kind.__module__))
 
 
 def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:

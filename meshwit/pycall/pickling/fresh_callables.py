@@ -15,6 +15,7 @@ from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, TypeAlias
 
+from meshwit.pycall.pickling.by_value import is_named_export
 from meshwit.pycall.pickling.process_generators import generator_reducers, name_of_generator
 
 Function: TypeAlias = Callable[..., Any]
@@ -53,9 +54,11 @@ def _copier(function: Function) -> Callable[[], Function]:
 
     class Writer(pickle.Pickler):
         def persistent_id(self, value: object) -> int | None:
+            if type(value) in FIXED:
+                return None
             # Calls write to a memmap's file, and keep drawing from a process-wide generator.
-            is_of_process = type(value) in generators and name_of_generator(value)
-            if not (isinstance(value, _SHARED) or is_of_process or type(value).__name__ == "memmap"):
+            is_of_process = (type(value) in generators and name_of_generator(value)) or type(value).__name__ == "memmap"
+            if not (isinstance(value, _SHARED) or is_of_process or is_named_export(value)):
                 return None
             shared.append(value)
             return len(shared) - 1

@@ -19,7 +19,6 @@ from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
 
-from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.pickling.used_names import computes_names, names_in, names_in_class_bodies, names_in_queries
 
 _LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
@@ -60,8 +59,6 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
             value = sent[name] = value.resolve()
         if type(value) in _LOCKS:
             sent[name] = renew_lock(value)
-        elif (exported := _exported_name(value)) and not is_copyable(value):
-            sent[name] = DeferredCall(pkgutil.resolve_name, (exported,))
 
 
 def main_subclasses() -> list[type]:
@@ -128,17 +125,3 @@ def _is_plain(value: object) -> bool:
         elif type(part) not in _SCALARS and not issubclass(type(part), _DEFINITIONS):
             return False
     return True
-
-
-def _exported_name(value: object) -> str:
-    """`loguru:logger` for an object that the installed package of its class exports; else empty.
-
-    An object of the caller's own modules may have changed since their import, so its name cannot stand for it.
-    """
-    module = str(type(value).__module__)
-    if is_installed_module(sys.modules.get(module)) and not issubclass(type(value), _DEFINITIONS):
-        for owner in (module.partition(".")[0], module):
-            for name, exported in getattr(sys.modules.get(owner), "__dict__", {}).copy().items():
-                if exported is value:
-                    return f"{owner}:{name}"
-    return ""
