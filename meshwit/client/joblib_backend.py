@@ -21,6 +21,7 @@ from meshwit.client.executor.executor import Executor
 from meshwit.client.local_fallback_notice import is_in_task
 from meshwit.pycall.function_calls import dumps_with_files
 from meshwit.pycall.pickling.call_pickles import pickled
+from meshwit.pycall.pickling_errors import annotate_pickling_error
 from meshwit.requirements.resources import NamedResources
 
 
@@ -104,7 +105,13 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], Any] | None = None) -> Future[Any]:
         """Run a batch; `callback` gets the future when the batch has ended."""
-        future = self._ensure_executor().submit_pickled(*pickled((call, (func,), {}), dumps_with_files))
+        try:
+            head, buffers = pickled((call, (func,), {}), dumps_with_files)
+        except Exception as reason:  # pickle can raise anything
+            for first in getattr(func, "items", [])[:1]:
+                annotate_pickling_error(reason, *first)
+            raise
+        future = self._ensure_executor().submit_pickled(head, buffers)
         if callback is not None:
             future.add_done_callback(callback)
         return future

@@ -120,6 +120,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """It knows `InputKind.CODE`. Callers up to version 0.1.2 compare modules by their bytes."""
     system: CallerSystem | None = None
     """None if the caller or a peer on the way has a version up to 0.1.3."""
+    private_assignments: bytes = b""
+    """The pickled values that `calls` lacks because they may hold passwords, by path; see `assignments.capture`."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only the caller's kind of system."""
@@ -149,6 +151,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
             view=self.view if same_person else None,
             local_paths=self.local_paths if same_person else (),
             live_paths=self.live_paths if same_person else (),
+            private_assignments=self.private_assignments if same_person else b"",
             source_packages={
                 name: pins for name, pins in self.source_packages.items() if same_person or name in self.packages
             },

@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import copyreg
 import io
+import operator
 import pickle
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.files.blob_store import BlobStore
+from meshwit.pycall.caller_state.main_file import MainFile
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.call_pickles import pickled, with_short_head
+from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.inherited_objects import inherited_reducers
 from meshwit.pycall.pickling.mapped_arrays import reducers
 from meshwit.pycall.pickling.process_generators import generator_reducers
@@ -37,25 +41,29 @@ class PackedFunction(NamedTuple):
     Attributes:
         by_reference: it is importable by name, and part of the pickled call.
         code: otherwise, the function itself.
+        main_names: see `dumps_by_value`; they apply to its arguments too.
     """
 
     by_reference: Any = None
     code: bytes | Blob | None = None
+    main_names: frozenset[str] = frozenset()
 
 
-def pack_function(function: Callable[..., Any], blobs: BlobStore) -> PackedFunction:
+def pack_function(
+    function: Callable[..., Any], blobs: BlobStore, main_names: frozenset[str] = frozenset()
+) -> PackedFunction:
     """Pack a function. Raises pickling errors."""
     try:
         head = _dumps(function)
     except Exception:  # pickle can raise anything for unnamed objects
         head = _MAIN
     if by_value := _MAIN in head:
-        head = dumps_with_files(function)
+        head = dumps_with_files(function, main_names=main_names)
     if contains_generator(head) or b"Random" in head:  # pickle may abbreviate the module name
         _generators.check_function(function)
     if not by_value:
-        return PackedFunction(function)
-    return PackedFunction(None, head if len(head) <= INLINE_BYTES_MAX else blobs.put(head))
+        return PackedFunction(function, None, main_names)
+    return PackedFunction(None, head if len(head) <= INLINE_BYTES_MAX else blobs.put(head), main_names)
 
 
 def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[str, Any]) -> tuple[Any, ...]:
@@ -67,15 +75,20 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
     except Exception:  # an argument that only cloudpickle can write, or none can
         head = _MAIN
     if _MAIN in head:
-        head, buffers = pickled(call, dumps_with_files)
+        head, buffers = pickled(call, partial(dumps_with_files, main_names=function.main_names))
     if contains_generator(head):
         _generators.check_call((arguments, named))
     return *_snapshot_buffers(*with_short_head(head, buffers)), *code
 
 
-def pack_initializer(call: object) -> bytes:
-    """Pickle an initializer and its arguments. Raises pickling errors."""
-    return dumps_by_value(call, reducers=tuple((reducers() | tensor_reducers() | inherited_reducers()).items()))
+def pack_initializer(call: object, main: MainFile | None = None) -> bytes:
+    """Pickle an initializer and its arguments, if any, after the import of `main`. Raises pickling errors."""
+    if main is not None:
+        call = DeferredCall(operator.getitem, ((main.load, call or (int, ())), 1))
+    if call is None:
+        return b""
+    known = tuple((reducers() | tensor_reducers() | inherited_reducers()).items())
+    return dumps_by_value(call, reducers=known, main_names=main.names if main else frozenset())
 
 
 def _snapshot_buffers(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
@@ -92,6 +105,13 @@ def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], ob
     return file.getvalue()
 
 
-def dumps_with_files(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
+def dumps_with_files(
+    value: object,
+    protocol: int = 5,
+    buffer_callback: Callable[[Any], object] | None = None,
+    main_names: frozenset[str] = frozenset(),
+) -> bytes:
     """Pickle by value, with mapped arrays as file references. Raises pickling errors."""
-    return dumps_by_value(value, protocol, buffer_callback, (*reducers().items(), *tensor_reducers().items()))
+    return dumps_by_value(
+        value, protocol, buffer_callback, (*reducers().items(), *tensor_reducers().items()), main_names
+    )

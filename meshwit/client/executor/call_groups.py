@@ -62,7 +62,7 @@ class CallGroup:
         self._code = (function.code,) if with_code else ()
         self._is_cancelled = False
         self._calls = calls if FIXED.issuperset(map(type, calls.arguments)) else self._pickle_calls(calls)
-        call = pickle.dumps((call_all, (*function, self._calls, first), {}), 5)
+        call = pickle.dumps((call_all, (function.by_reference, function.code, self._calls, first), {}), 5)
         if len(call) > GROUP_BYTES_MAX:
             raise ValueError("the calls are too large for a group")
         name = label(first, None)._replace(text=f"calls {first} to {first + len(calls) - 1}, as one task")

@@ -41,8 +41,10 @@ from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.protocol.stream_needs import ItemLabel, StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.python import plain_value, with_own_arrays
+from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.buffer_bundles import BufferBundles
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.pycall.caller_state.main_file import describe_main_file, refuse_during_main_import
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.state_capture import (
@@ -159,6 +161,7 @@ class CallStreams:
         tasks_max: maximum concurrent tasks.
         initializer: called with its arguments in each process before its first task.
         per_process: calls after which a process is replaced; 0 for never.
+        imports_main: each process imports the main file before that.
     """
 
     def __init__(
@@ -168,12 +171,16 @@ class CallStreams:
         tasks_max: int | None,
         initializer: tuple[Callable[..., object], tuple[Any, ...]] | None,
         per_process: int = 0,
+        imports_main: bool = False,
     ) -> None:
+        refuse_during_main_import()
+        self._main = describe_main_file() if imports_main else None
+        self._main_names = self._main.names if self._main else frozenset()
         self._per_process = per_process
         self.tasks_max = tasks_max
         self._limit = None if tasks_max is None else TaskLimit(tasks_max)
         self._initializer = initializer
-        self._pool = PoolFeatures(initializer is not None, tasks_max is not None, per_process > 0)
+        self._pool = PoolFeatures(initializer is not None or imports_main, tasks_max is not None, per_process > 0)
         self.id = uuid.uuid4().hex
         """Worker processes clear function caches for each new id."""
         self.reuses_processes = False
@@ -202,7 +209,7 @@ class CallStreams:
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._bundles = BufferBundles(self._blobs, self._arrays.put)
-        self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
+        self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs, self._main_names))
         self._codec = installed().codec(self._blobs.wire_type())
         self._has_other_members = False
         self._shared = SharedFunctions()
@@ -246,7 +253,7 @@ class CallStreams:
         try:
             packed = series.packed = series.packed or self._functions.packed(function)
         except Exception as reason:  # pickle can raise anything
-            annotate_pickling_error(reason, function)
+            annotate_pickling_error(reason, function, main_names=self._main_names)
             return [_failed_future(reason) for _ in calls]
         form = self._form_for(packed)
         stream = self._stream(form, series.needs, series.snapshot)
@@ -406,7 +413,7 @@ class CallStreams:
         try:
             head, buffers, *code = pack_call(packed, *call)
         except Exception as reason:
-            return _failed_future(annotate_pickling_error(reason, function, *call))
+            return _failed_future(annotate_pickling_error(reason, function, *call, main_names=self._main_names))
         if always_code and not code:
             code = [None]
         return head, buffers, *code
@@ -480,7 +487,7 @@ class CallStreams:
         if calling is None and form.activity.casefold().startswith("python."):
             calling = snapshot.contexts[form.activity] = self._describe_caller(form)
         if calling and form.activity == PICKLED.activity and not form.is_internal and (self._peer or self.declared):
-            sends_bytecode = form.needs == SAME_PYTHON or self._initializer is not None
+            sends_bytecode = form.needs == SAME_PYTHON or self._pool.initializer or ASSIGNMENTS.has_bytecode()
             python = describe_caller(own_module_names(), self.declared, sends_bytecode=sends_bytecode)
             members, uses_gpu = self._peer.peers() if self._peer else [], bool(needs.resources.gpu_count)
             view = _view_offer.offer_python(needs.requires, members, python, uses_gpu=uses_gpu) if members else None
@@ -534,6 +541,7 @@ class CallStreams:
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
             self._per_process,
             reuses_processes=self.reuses_processes,
+            main=self._main,
         )
         if self._peer is None:
             return context
@@ -555,7 +563,7 @@ class CallStreams:
         if fault.message.startswith(USES) and os.path.isabs(fault.message.removeprefix(USES).strip()):
             remedy = "for data that the workers have themselves, pass its folder to `Executor` in `local`"
             fault = msgspec.structs.replace(fault, message=f"{fault.message}; {remedy}")
-        if self._initializer is None or fault.kind != "unloadable":
+        if not self._pool.initializer or fault.kind != "unloadable":
             return task_error(fault)
         if not self._broken:
             self._broken = fault.message

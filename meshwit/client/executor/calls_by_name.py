@@ -19,6 +19,7 @@ from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.outcome import TaskFault
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.python import find_function
+from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
 from meshwit.pycall.function_calls import PackedFunction, pack_call
 from meshwit.pycall.routing import import_name
@@ -49,7 +50,8 @@ class SharedFunctions:
         module = "" if name in self.need_pickle else name.partition(":")[0]
         if not any(each in self._allowed for each in capabilities_for(module)):
             return ""
-        return module if needs.requires or not PROCESS_SETTINGS.change_results(module.partition(".")[0]) else ""
+        has_settings = PROCESS_SETTINGS.change_results(module.partition(".")[0]) or ASSIGNMENTS.list_values()
+        return module if needs.requires or not has_settings else ""
 
 
 class RepeatedCalls:

@@ -76,11 +76,13 @@ class Executor(FuturesExecutor):
         here: use an in-process peer even if one runs on this device.
         local: files and folders that are each device's own. Only your devices that have them run calls.
         live: the paths of logs and checkpoints. They arrive while a call runs, and a retry finds them.
+        import_main: each process imports the main file before the initializer, as under the `spawn` start method.
+            Its functions then use that process's own globals. The file needs a `__main__` guard.
         requires, retries, cores, memory, gpus, gpu_memory, resources: see `options`.
 
     Raises:
         ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` is negative, or `memory` is not
-            a size.
+            a size. With `import_main`: there is no main file, or it has no guard.
         TypeError: `initializer` is not callable.
     """
 
@@ -103,6 +105,7 @@ class Executor(FuturesExecutor):
         resources: NamedResources = (),
         local: Iterable[str | os.PathLike[str]] = (),
         live: Iterable[str | os.PathLike[str]] = (),
+        import_main: bool = False,
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
@@ -112,7 +115,11 @@ class Executor(FuturesExecutor):
             raise TypeError("initializer must be a callable")
         prepare = None if initializer is None else (initializer, tuple(initargs))
         self._streams = CallStreams(
-            here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
+            here=here,
+            tasks_max=max_workers,
+            initializer=prepare,
+            per_process=max_tasks_per_child or 0,
+            imports_main=import_main,
         )
         self._streams.local_paths = resolve_local_paths(local)
         self._streams.live_paths = resolve_live_paths(check_live_paths(live), Path())
@@ -198,7 +205,7 @@ class Executor(FuturesExecutor):
             TypeError: `fn` is not callable.
             ValueError: there is no such activity, or it cannot be called with this number of arguments.
             RuntimeError: after `shutdown`.
-            BrokenExecutor: the initializer has failed.
+            BrokenExecutor: the initializer or the import of the main file has failed.
         """
         self._dependent.check_open()
         series = CallSeries(fn, self._needs)

@@ -45,6 +45,7 @@ from meshwit.model.job_options import JobOptions
 from meshwit.peer.delivery.stored_callers import ReusedResults
 from meshwit.peer.protocol.peer_calls import ANSWERS_CALLS
 from meshwit.peer.protocol.stream_needs import parse_needs
+from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.call_inputs import InputChains
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
@@ -196,6 +197,7 @@ class MapSubmission:
         ]
         return {
             **loaded,
+            **{f"`{path}`": value for path, value in ASSIGNMENTS.list_values().items()},
             "the version of Python": THIS_PYTHON,
             "the initializer": self.settings.initializer,
             "the data of your modules": (program.settings, program.values),

@@ -38,7 +38,7 @@ class Pool:
         initializer: called with `initargs` once per process, before its first task.
         maxtasksperchild: tasks after which a process is replaced.
         context: accepted for compatibility and ignored.
-        options: further keywords of `Executor`, such as `requires` and `live`.
+        options: further keywords of `Executor`, such as `import_main`, `requires` and `live`.
 
     Raises:
         TypeError, ValueError: an argument is invalid.

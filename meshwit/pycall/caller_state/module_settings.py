@@ -17,7 +17,7 @@ import pickle
 import re
 import sys
 import threading
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
@@ -133,6 +133,12 @@ class ModuleSettings:
                     packed = (pickle.dumps(each) if each else b"" for each in found)
                     self._packed = PackedSettings(self._packed.version + 1, *packed)
             return self._packed
+
+    def follows(self, module: str, steps: Sequence[object]) -> bool:
+        """True if `current` decides whether tasks get the value at these attributes of a module."""
+        text = self._texts.get(module)
+        names = str(steps[0]), ".".join(map(str, steps[:2]))
+        return text is not None and (text.is_beside or not text.origins.keys().isdisjoint(names))
 
     def _is_current(self, look: _ScanSnapshot, modules: Mapping[str, ModuleType]) -> bool:
         """True if a new scan would give the same result."""

@@ -19,7 +19,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
+from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.pycall.caller_state.main_file import MainFile
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS
 from meshwit.pycall.caller_state.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, warn_stale_imports
 from meshwit.pycall.caller_state.module_settings import SETTINGS
@@ -125,7 +127,8 @@ def code_version() -> int:
 
 def settings_version() -> int:
     """A number that changes with any setting of the process or of the caller's modules."""
-    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version + MAIN_IMPORTS.version()
+    version = SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version + MAIN_IMPORTS.version()
+    return version + ASSIGNMENTS.update(SETTINGS.follows)
 
 
 def capture_context(
@@ -136,6 +139,7 @@ def capture_context(
     tasks_max: int = 0,
     *,
     reuses_processes: bool = False,
+    main: MainFile | None = None,
 ) -> CallerContext:
     """Snapshot the caller.
 
@@ -145,8 +149,9 @@ def capture_context(
         initializer: a function and its arguments, called once per worker process.
         owner: the executor's id. It gets its own processes unless it `reuses_processes`.
         tasks_max: see `CallerContext`.
+        main: the main file, if worker processes import it.
     """
-    prepared = b"" if initializer is None else pack_initializer(initializer)
+    prepared = pack_initializer(initializer, main)
     version = code_version() + _edits.version(_code.modules())
     tenant = "-".join(filter(None, (_RUN, str(version), "" if reuses_processes else owner)))
     folder = os.getcwd()
@@ -155,6 +160,9 @@ def capture_context(
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
     loaded = _code.modules()
+    ASSIGNMENTS.update(SETTINGS.follows)
+    ASSIGNMENTS.warn(imports_main=main is not None)
+    calls, private_assignments = ASSIGNMENTS.pack(calls, loaded)
     same, edited = _edits.code(loaded)
     files = {each.name: str(loaded[each.name].__file__) for each in edited}
     removed = {name: file for name, file in files.items() if file_state(file) == GONE}
@@ -183,6 +191,7 @@ def capture_context(
         imports=MAIN_IMPORTS.current(),
         umask=SYSTEM.poll_umask(),
         system=describe_system(folder),
+        private_assignments=private_assignments,
     )
 
 

@@ -28,6 +28,7 @@ from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
+from meshwit.pycall.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.class_pickles import (
     MEMBERS,
     annotations_of,
@@ -42,7 +43,14 @@ from meshwit.pycall.pickling.function_globals import (
     optional_globals,
     reduce_context_variable,
 )
-from meshwit.pycall.pickling.imported_objects import find_export, find_import, find_module_name, is_sent_by_name
+from meshwit.pycall.pickling.imported_objects import (
+    find_definition,
+    find_export,
+    find_import,
+    find_module_name,
+    is_main_function,
+    is_sent_by_name,
+)
 from meshwit.pycall.pickling.namespace_watch import NamespaceWatch
 from meshwit.pycall.pickling.native_paths import loads
 from meshwit.pycall.pickling.package_versions import is_installed_module
@@ -63,12 +71,19 @@ def dumps_by_value(
     protocol: int = 5,
     buffer_callback: Callable[[Any], object] | None = None,
     reducers: tuple[tuple[type, Callable[[Any], Any]], ...] = (),
+    main_names: frozenset[str] = frozenset(),
 ) -> bytes:
-    """Pickle a value, with `reducers` for further types. Raises the errors of pickling."""
+    """Pickle a value. Raises the errors of pickling.
+
+    Args:
+        reducers: for further types.
+        main_names: the globals that the recipient has from its own import of the main file.
+    """
     file = io.BytesIO()
     pickler = pickler_class((*reducers, *generator_reducers().items()))(
         file, protocol=protocol, buffer_callback=buffer_callback
     )
+    pickler.main_names = main_names
     main_globals = vars(sys.modules["__main__"])
     pickler.globals_ref[id(main_globals)] = _Globals(
         {name: main_globals[name] for name in _OF_MODULE if name in main_globals}
@@ -119,6 +134,8 @@ CALL_BEGINS: Final = "meshwit.call"
 """Audit event with an unpickled function and its arguments."""
 FUNCTIONS: Final = FunctionLoader()
 """This process's loader."""
+SENT_FUNCTIONS: Final[set[str]] = set()
+"""The qualified names of the main module's functions that have been pickled for other processes."""
 
 
 class _Globals(dict[str, Any]):
@@ -165,6 +182,7 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
             cloudpickle.Pickler.dispatch_table,
         )
 
+        main_names: frozenset[str] = frozenset()
         is_trial = False
         is_round_trip = False
         """Nothing is replaced by its name then, or the copy of an object could share parts with the original."""
@@ -174,12 +192,16 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
                 raise pickle.PicklingError("an open file")
             if name := find_module_name(value):
                 return importlib.import_module, (name,)
+            if not self.is_trial and is_main_function(value):
+                SENT_FUNCTIONS.add(value.__code__.co_qualname)
+            if self.main_names and (name := find_definition(value, self.main_names)):
+                return pkgutil.resolve_name, (f"{IMPORTED_MAIN}:{name}",)
             if not self.is_round_trip and (name := find_export(value)) and is_sent_by_name(name, value, self.copy):
                 return pkgutil.resolve_name, (name,)
             try:
                 reduced = super().reducer_override(value)
             except NameError:
-                reduced = super().reducer_override(_with_string_annotations(value))
+                reduced = super().reducer_override(copy_function(value))
             if not isinstance(reduced, tuple) or len(reduced) < 6:  # pickled by name
                 return reduced
             make, arguments, state, *_, set_state = reduced
@@ -208,9 +230,11 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
                 if name not in sent and is_copyable(value, OPTIONAL_BYTES_MAX):
                     sent[name] = value
             slots["_cloudpickle_submodules"] += submodules(sent.values(), names_in(function.__code__))
-            if not self.is_round_trip and function.__globals__ is vars(sys.modules["__main__"]):
+            if not self.is_round_trip and is_main_function(function):
                 for name, value in sent.items():
-                    if (place := find_import(value)) and is_sent_by_name(place, value, self.copy):
+                    if name in self.main_names:
+                        sent[name] = DeferredCall(pkgutil.resolve_name, (f"{IMPORTED_MAIN}:{name}",))
+                    elif (place := find_import(value)) and is_sent_by_name(place, value, self.copy):
                         sent[name] = DeferredCall(pkgutil.resolve_name, (place,))
 
         @staticmethod
@@ -282,8 +306,8 @@ class _Sink:
             raise OverflowError
 
 
-def _with_string_annotations(function: FunctionType) -> FunctionType:
-    """A copy of a function whose deferred annotations cannot be evaluated."""
+def copy_function(function: FunctionType) -> FunctionType:
+    """Return a copy, which is pickled by value. Deferred annotations that cannot be evaluated become strings."""
     copy = FunctionType(function.__code__, function.__globals__, None, function.__defaults__, function.__closure__)
     for name in ("__name__", "__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
         setattr(copy, name, getattr(function, name))

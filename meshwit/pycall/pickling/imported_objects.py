@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pickle
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import lru_cache
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, Final
@@ -64,6 +64,26 @@ def is_sent_by_name(name: str, value: object, copy: Callable[[object], object]) 
     if known is None or known[0] is not value:
         known = _verdicts[name] = value, not _survives(value, copy)
     return known[1]
+
+
+def is_main_function(value: object) -> bool:
+    """True for a function whose code is in the main module, whatever name `functools.wraps` has given it."""
+    return type(value) is FunctionType and value.__globals__ is vars(sys.modules["__main__"])
+
+
+def find_definition(value: Any, names: Container[str]) -> str:
+    """Return the qualified name of a function or class of the main module, if it begins with one of these names."""
+    name = (
+        getattr(value, "__qualname__", "")
+        if names and callable(value) and getattr(value, "__module__", "") == "__main__"
+        else ""
+    )
+    if type(name) is not str or name.partition(".")[0] not in names:
+        return ""
+    found = sys.modules["__main__"]
+    for part in name.split("."):
+        found = getattr(found, part, None)  # type: ignore[assignment]
+    return name if found is value else ""
 
 
 def find_home(value: Any) -> str:

@@ -64,6 +64,11 @@ def imported_packages(code: CodeType) -> frozenset[str]:
     return frozenset(name.partition(".")[0] for inner in nested_code(code) for name in _operands(inner, "IMPORT_NAME"))
 
 
+def list_global_names(code: CodeType) -> list[str]:
+    """Return the global variables that the code, or a function or comprehension within it, reads."""
+    return sorted({name for inner in nested_code(code) for name in _operands(inner, "LOAD_GLOBAL")})
+
+
 def _operands(code: CodeType, operation: str) -> set[str]:
     return {each.argval for each in dis.get_instructions(code) if each.opname == operation}
 

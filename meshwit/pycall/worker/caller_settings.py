@@ -1,5 +1,5 @@
-"""Apply the caller's settings in a worker process; see `caller_state.module_settings` and
-`caller_state.process_settings`."""
+"""Apply the caller's settings in a worker process; see `caller_state.module_settings`,
+`caller_state.process_settings` and `assignments.capture`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ from typing import Any, Final
 
 from meshwit.lazy import is_installed
 from meshwit.moved_modules import use_released_name
+from meshwit.pycall.assignments.places import replay_at_once
+from meshwit.pycall.assignments.replay import AssignmentReplay
+from meshwit.pycall.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.by_value import FUNCTIONS
+from meshwit.pycall.source_calls import read_arguments
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 EXECUTORS_MAX: Final = 256
@@ -41,11 +45,15 @@ class CallerSettings:
         self._imported: list[ModuleType] = []
         """Modules that have begun to load since the outermost one did."""
         self._before_import: dict[tuple[str, str], object] = {}
-        self._watch = ImportWatch(ChainMap(self._values, self._changed), self._loading)
+        self._watch = ImportWatch(
+            ChainMap(self._values, self._changed, {IMPORTED_MAIN: dict[str, bytes]()}), self._loading
+        )
+        self._replay = AssignmentReplay()
+        self._last_executor = ""
 
     def take(self, calling: Mapping[str, Any]) -> None:
         """Apply the settings in a `CallerContext`'s fields. Raises import and pickling errors."""
-        self._set_up_process(calling["calls"], calling.get("resets", b""))
+        assignments, modules = self._set_up_process(calling["calls"], calling.get("resets", b""))
         self._has_initializer = bool(calling["initializer"])
         self._values.clear()
         self._values.update(pickle.loads(calling["values"]) if calling.get("values") else {})
@@ -64,14 +72,22 @@ class CallerSettings:
                 self._restore_value(module, name)
         for loaded_module in [sys.modules[name] for name in self._values | self._changed if name in sys.modules]:
             self._apply_values(loaded_module)
+        private = pickle.loads(calling["private_assignments"]) if calling.get("private_assignments") else {}
+        former, self._last_executor = self._last_executor, calling.get("executor", "")
+        self._replay.take(assignments, modules, private, is_fresh=former != self._last_executor)
 
-    def _set_up_process(self, calls: bytes, resets: bytes) -> None:
+    def _set_up_process(self, calls: bytes, resets: bytes) -> tuple[Any, ...]:
+        """Make the calls, except that of `replay_at_once`, whose arguments are returned."""
+        replayed: tuple[Any, ...] = (), ()
         former, self._resets = self._resets, pickle.loads(resets) if resets else {}
         undone = [call for setting, call in former.items() if setting not in self._resets]
         for module, setter, arguments, named in [*undone, *(pickle.loads(calls) if calls else ())]:
             package = module.partition(".")[0]
-            if package in sys.modules or is_installed(package):  # otherwise no call can use it here
+            if found := read_arguments(arguments, replay_at_once):
+                replayed = found
+            elif package in sys.modules or is_installed(package):  # otherwise no call can use it here
                 getattr(importlib.import_module(module), setter)(*arguments, **named)
+        return replayed
 
     def _restore_value(self, module: str, name: str) -> None:
         """Restore a name to the value in its file."""

@@ -105,7 +105,7 @@ class OutsidePaths:
 
     def adopt(self, calling: Mapping[str, Any]) -> None:
         """Note the fields of a `CallerContext`."""
-        self._state = [calling.get(name, b"") for name in ("initializer", "settings", "values")]
+        self._state = [calling.get(name, b"") for name in ("initializer", "settings", "values", "private_assignments")]
         self._variables = [text for name, text in calling.get("environment", {}).items() if not describes_device(name)]
         self._caller_temporary = calling.get("temporary_identity", "")
 
