@@ -51,6 +51,19 @@ if worker != device:
     pathlib.Path("note").write_text("at home")
     assert set(meshwit.map(lambda _: pathlib.Path("note").read_text(), range(50))) == {"at home"}
 """
+SETTINGS = """
+import csv, http.client, sys, meshwit
+from mpmath import mp, sqrt
+
+def read(): return float(sqrt(10**20 + 1) - 10**10), http.client._MAXHEADERS, csv.excel.delimiter
+csv.field_size_limit(7)
+
+if __name__ == "__main__":
+    mp.dps, http.client._MAXHEADERS, csv.excel.delimiter = 50, 500, ";"
+    for import_main in (False, True):
+        with meshwit.Executor(requires=f'peer == "{sys.argv[1]}"', import_main=import_main) as executor:
+            print(executor.submit(read).result(), executor.submit(csv.field_size_limit).result())
+"""
 NAMES = """
 import importlib, pickle, sys
 for name in sys.argv[1:]:
@@ -123,3 +136,30 @@ def test_each_version_runs_the_calls_of_the_other(code: dict[str, Path], tmp_pat
                 )
                 _, errors = process.communicate(timeout=120)
                 assert process.returncode == 0, f"{caller.name} caller on {device.name}: {errors}"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", ["f2d1104", "8f16272"])
+def test_settings_of_the_main_file_reach_released_peers(release: str, tmp_path: Path) -> None:
+    """The devices belong to two people, so a string stays at home, and its loss is reported."""
+    require_netlab()
+    pytest.importorskip("mpmath")
+    (tmp_path / "main.py").write_text(SETTINGS)
+    with members(tmp_path, {"old": Release(FOLDER / release).unpack(tmp_path / "code"), "new": TODAY}) as (old, new):
+        old.up("--new", "--slots", "1", "--allow-pickle")
+        old.wait_until_up()
+        new.up("--slots", "1", "--allow-pickle", "--invite", old.asked("invite", "--token")["text"])
+        wait_until_all_know([old, new])
+        for device, worker in ((new, old), (old, new), (old, old)):
+            process = device.popen(
+                [sys.executable, "main.py", worker.name],
+                env=device.environment | environment(TODAY),
+                cwd=tmp_path,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+            )
+            printed, errors = process.communicate(timeout=120)
+            results = [line for line in printed.splitlines() if line.startswith("(")]
+            assert results == ["(5e-11, 500, ',') 131072", "(5e-11, 500, ',') 7"], (device.name, worker.name, errors)
+            assert "csv.excel.delimiter" in printed + errors, (device.name, worker.name)
