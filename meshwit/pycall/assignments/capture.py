@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from types import FunctionType
 from typing import Any, Final, NamedTuple
 
-from meshwit.pycall.assignments.locating import Location, identify_global, locate
-from meshwit.pycall.assignments.places import ABSENT, CONTENTS, Place, Route, SentAssignment, replay_at_once
+from meshwit.pycall.assignments.locating import PackageLocation, identify_global, locate
+from meshwit.pycall.assignments.places import ABSENT, CONTENTS, AssignedPlace, Route, SentAssignment, replay_at_once
 from meshwit.pycall.assignments.replay import AssignmentReplay
 from meshwit.pycall.assignments.targets import MAIN, NamePath, Target, find_targets
-from meshwit.pycall.main_source import list_imported_names, list_main_sources
 from meshwit.pycall.pickling.by_value import SENT_FUNCTIONS, copy_function, dumps_by_value
 from meshwit.pycall.pickling.fresh_callables import FIXED
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.imported_objects import find_export, is_main_function
+from meshwit.pycall.pickling.main_source import list_imported_names, list_main_sources
 from meshwit.pycall.source_calls import send_as_source
 
 VALUE_BYTES_MAX: Final = 256 * 1024
@@ -46,7 +46,7 @@ class _Outcome(NamedTuple):
 class _Assigned:
     """A place, with all statements that assign to it."""
 
-    location: Location
+    location: PackageLocation
     targets: list[Target]
     routes: list[Route]
 
@@ -140,7 +140,7 @@ class MainAssignments:
             return _Outcome(None, obstacle=location.obstacle)
         module, steps = location.routes[0]
         try:
-            place = Place(sys.modules.get(module, ABSENT), steps)
+            place = AssignedPlace(sys.modules.get(module, ABSENT), steps)
             if steps[-1] is CONTENTS and place.owner is not ABSENT and not isinstance(place.owner, _CONTAINERS):
                 return _Outcome(None, obstacle="its key is computed")
             value = place.read()
@@ -191,7 +191,7 @@ def _list_states(outcomes: dict[str, _Outcome]) -> list[tuple[str, bytes, bool]]
     return [(text, outcome.data, bool(outcome.obstacle)) for text, outcome in outcomes.items()]
 
 
-def _pickle_value(value: Any, place: Place, step: object) -> _Outcome:
+def _pickle_value(value: Any, place: AssignedPlace, step: object) -> _Outcome:
     """A pickle that refers to the place itself would leave a worker with the value that it already has."""
     is_own_name = callable(value) and str(getattr(value, "__qualname__", "")).rpartition(".")[2] == step
     is_wrapper = is_own_name and (hasattr(value, "__wrapped__") or is_main_function(value))

@@ -9,11 +9,12 @@ from operator import is_
 from types import ModuleType
 from typing import Final, NamedTuple
 
-from meshwit.pycall.assignments.places import CONTENTS, Place, Route, Step
+from meshwit.pycall.assignments.places import CONTENTS, AssignedPlace, Route, Step
 from meshwit.pycall.assignments.targets import MAIN, NamePath, Opaque
 from meshwit.pycall.pickling.imported_objects import find_export, find_home, read_namespace
 
 _SENT_OTHERWISE: Final = {
+    "builtins": ("display",),
     "decimal": ("getcontext",),
     "logging": ("getLogger", "root"),
     "matplotlib": ("rcParams",),
@@ -27,7 +28,7 @@ _OF_IMPORTS: Final = (("meta_path",), ("path_hooks",), ("modules", Opaque.KEY))
 """The paths in `sys` that would replace what a worker process needs for its own imports."""
 
 
-class Location(NamedTuple):
+class PackageLocation(NamedTuple):
     """A place in a package.
 
     Attributes:
@@ -55,7 +56,7 @@ def identify_global(name: str, starred: Iterable[str]) -> NamePath:
     return next(origins, ()) or _split_name(find_export(value))
 
 
-def locate(path: NamePath, is_followed: Callable[[str, NamePath], bool]) -> Location | None:
+def locate(path: NamePath, is_followed: Callable[[str, NamePath], bool]) -> PackageLocation | None:
     """Return the place of a target, or None if it needs no replay. This imports nothing.
 
     Args:
@@ -73,15 +74,15 @@ def locate(path: NamePath, is_followed: Callable[[str, NamePath], bool]) -> Loca
         return None
     text = module + "".join(map(_format_step, steps))
     if module == "sys" and any(tuple(steps[: len(path)]) == path for path in _OF_IMPORTS):
-        return Location(text, [], "a worker process needs its own")
+        return PackageLocation(text, [], "a worker process needs its own")
     if opaque := [number for number, step in enumerate(steps) if isinstance(step, Opaque)]:
         if not _supports(sys.modules[module], steps[: opaque[0]], steps[opaque[0]]):
             return None  # the name has another meaning in this statement
         if opaque != [len(steps) - 1]:
-            return Location(text, [], "its path has a call or a computed key")
+            return PackageLocation(text, [], "its path has a call or a computed key")
     steps[-1] = CONTENTS if steps[-1] is Opaque.KEY else steps[-1]
     names = dict.fromkeys([(module, steps[0]), *_find_holders(module, holder)])
-    return Location(text, [(owner, (name, *steps[1:])) for owner, name in names])
+    return PackageLocation(text, [(owner, (name, *steps[1:])) for owner, name in names])
 
 
 def _split_name(name: str) -> NamePath:
@@ -90,7 +91,7 @@ def _split_name(name: str) -> NamePath:
 
 def _supports(module: object, steps: list[Step], following: Opaque) -> bool:
     try:
-        value = Place(module, steps).read() if steps else None
+        value = AssignedPlace(module, steps).read() if steps else None
     except Exception:  # a property can raise anything
         return False
     return callable(value) if following is Opaque.CALL else hasattr(type(value), "__getitem__")
@@ -106,11 +107,8 @@ def _name_module(value: object) -> str:
 
 
 def _is_sent_otherwise(module: str, name: object, holder: object) -> bool:
-    return name in _SENT_OTHERWISE.get(module, ()) or any(
-        holder is read_namespace(sys.modules.get(owner)).get(known, ...)
-        for owner, names in _SENT_OTHERWISE.items()
-        for known in names
-    )
+    known = (read_namespace(sys.modules.get(owner)).get(key) for owner, keys in _SENT_OTHERWISE.items() for key in keys)
+    return name in _SENT_OTHERWISE.get(module, ()) or (holder is not None and any(holder is value for value in known))
 
 
 def _find_holders(module: str, holder: object) -> Iterator[tuple[str, str]]:

@@ -1,6 +1,7 @@
 """Reads and writes the place that a path leads to, such as `mp.dps` in the module `mpmath`.
 
 This module imports only the standard library, since its source is also sent to workers of earlier releases.
+Later workers recognize that call by the name of this module, which must therefore stay.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def read_step(owner: Any, step: Step) -> Any:
     return ABSENT
 
 
-class Place:
+class AssignedPlace:
     """An attribute or item, or the contents of a container. Its methods raise what the objects on the path raise."""
 
     def __init__(self, module: object, steps: Sequence[Step]) -> None:
@@ -84,7 +85,7 @@ def replay_at_once(assignments: Iterable[SentAssignment], _loaded: Sequence[str]
             if data is None:
                 report_loss(path, WITHHELD)
             elif importlib.util.find_spec(module.partition(".")[0]):
-                place = Place(importlib.import_module(module), steps)
+                place = AssignedPlace(importlib.import_module(module), steps)
                 if data or place.read() is not ABSENT:
                     place.write(pickle.loads(data) if data else ABSENT)
         except Exception as reason:  # pickle and setters can raise anything

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from types import ModuleType
 from typing import Any, ClassVar
 
-from meshwit.pycall.assignments.places import ABSENT, WITHHELD, Place, Route, SentAssignment, report_loss
-from meshwit.pycall.main_import import IMPORTED_MAIN
+from meshwit.pycall.assignments.places import ABSENT, WITHHELD, AssignedPlace, Route, SentAssignment, report_loss
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
 from meshwit.pycall.worker.import_watch import ImportWatch
 
 
@@ -36,7 +36,7 @@ class _Assignment:
     data: bytes | None
     position: int
     is_due: bool = True
-    place: Place | None = None
+    place: AssignedPlace | None = None
     original: Any = ABSENT
     value: Any = ABSENT
 
@@ -121,7 +121,7 @@ class AssignmentReplay:
 
     def _apply(self, assignment: _Assignment) -> None:
         ready = [route for route in assignment.routes if route[0] in sys.modules and route[0] not in self._importing]
-        places = [Place(sys.modules[module], steps) for module, steps in ready]
+        places = [AssignedPlace(sys.modules[module], steps) for module, steps in ready]
         place = next((place for place in places if place.owner is not ABSENT and place.owner is not None), None)
         if place is None and assignment.routes[0] not in ready:
             return

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.pycall.main_source import is_main_guard, parse_source, resolve_module
+from meshwit.pycall.pickling.main_source import is_main_guard, parse_source, resolve_module
 
 MAIN: Final = "__main__"
 ALIASES_MAX: Final = 32

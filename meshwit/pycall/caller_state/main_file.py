@@ -1,4 +1,4 @@
-"""Describes the main file for an executor whose worker processes import it; see `pycall.main_import`."""
+"""Describes the main file for an executor whose worker processes import it; see `pycall.pickling.main_import`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Final, NamedTuple
 
-from meshwit.pycall.main_import import IMPORTED_MAIN, import_main
-from meshwit.pycall.main_source import is_main_guard, parse_source, read_main_text
 from meshwit.pycall.pickling.function_globals import DeferredCall
+from meshwit.pycall.pickling.main_import import IMPORTED_MAIN, import_main
+from meshwit.pycall.pickling.main_source import is_main_guard, parse_source, read_main_text
 from meshwit.pycall.source_calls import send_as_source
 
 _GUARD: Final = 'put the code that starts the work under `if __name__ == "__main__":`'

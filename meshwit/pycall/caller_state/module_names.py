@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
-from meshwit.pycall.main_source import parse_source
+from meshwit.pycall.pickling.main_source import parse_source
 
 ALL: Final = ".*"
 """Suffix for a module or class whose attributes are set by computed names."""

@@ -28,7 +28,6 @@ from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.moved_modules import use_released_name
-from meshwit.pycall.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.class_pickles import (
     MEMBERS,
     annotations_of,
@@ -51,6 +50,7 @@ from meshwit.pycall.pickling.imported_objects import (
     is_main_function,
     is_sent_by_name,
 )
+from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.namespace_watch import NamespaceWatch
 from meshwit.pycall.pickling.native_paths import loads
 from meshwit.pycall.pickling.package_versions import is_installed_module

@@ -13,7 +13,7 @@ from functools import lru_cache
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
-from meshwit.pycall.main_source import list_imported_names
+from meshwit.pycall.pickling.main_source import list_imported_names
 from meshwit.pycall.pickling.package_versions import is_installed_module
 
 _MAIN: Final = ("__main__", "__mp_main__")

@@ -18,8 +18,8 @@ from meshwit.lazy import is_installed
 from meshwit.moved_modules import use_released_name
 from meshwit.pycall.assignments.places import replay_at_once
 from meshwit.pycall.assignments.replay import AssignmentReplay
-from meshwit.pycall.main_import import IMPORTED_MAIN
 from meshwit.pycall.pickling.by_value import FUNCTIONS
+from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
 from meshwit.pycall.source_calls import read_arguments
 from meshwit.pycall.worker.import_watch import ImportWatch
 
