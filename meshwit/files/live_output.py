@@ -17,7 +17,7 @@ import msgspec
 from meshwit.files.program_control import ProgramControl, ProgramProgress
 from meshwit.lazy import lazy_module
 
-_tempfile = lazy_module("tempfile")
+_tempfile, _copy_paths = lazy_module("tempfile"), lazy_module("meshwit.files.copy_paths")
 
 CHUNK_BYTES: Final = 64 * 1024
 """One reply carries at most this much of each stream."""
@@ -99,8 +99,6 @@ def _replace_root(data: bytes, root: bytes, real_root: bytes) -> tuple[bytes, in
     """As for the final output. Also returns the number of bytes used: an end that may become the root must wait."""
     if not root:
         return data, len(data)
-    first_open = max(0, len(data) - len(root))
-    used = next(at for at in range(first_open, len(data) + 1) if root.startswith(data[at:]))
-    while data.endswith(root, 0, used):  # its replacement depends on what follows
-        used -= len(root)
-    return data[:used].replace(root + b"/", real_root + b"/").replace(root, real_root or b"/"), used
+    paths = _copy_paths.find_copy_paths(root, real_root)
+    used = paths.count_settled(data)
+    return paths.replace(data[:used]), used

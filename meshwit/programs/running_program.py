@@ -19,6 +19,7 @@ from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
+from meshwit.system.file_replacement import await_release
 from meshwit.workspace.copies.copy_changes import replace_root
 from meshwit.workspace.entries import ContentPacker, open_content
 
@@ -141,7 +142,7 @@ class RunningProgram:
                 reply = msgspec.structs.replace(reply, **{name: self.packer.file(file, file.stat().st_size)})
                 if self.logs and b"\0" not in (end := _read_end(file, LOGGED_BYTES)):
                     print(end.decode(errors="replace").removesuffix("\n"))
-                file.unlink()
+                await_release(file.unlink, file)
         return reply
 
 

@@ -21,6 +21,8 @@ from meshwit.programs.error_messages import find_refusal
 from meshwit.programs.messages import RunReply, derive_view_proof, unpack
 from meshwit.programs.missing_programs import find_reported
 from meshwit.programs.run_preparation import CallerFolder, PreparedRun
+from meshwit.system import SYSTEM
+from meshwit.system.disks.file_attributes import has_marks
 from meshwit.workspace.attempt_log import AttemptLog, CacheUse, LoggedAttempt
 from meshwit.workspace.commits.borrowed_runs import BorrowedRuns
 from meshwit.workspace.commits.destination import NO_RECORD, AppliedAttempt, CompletionRecord, Destination
@@ -138,7 +140,7 @@ class Settlement:
         try:
             outcome = self._settle(run, reply, label, record, item)
         except OSError as reason:
-            outcome = f"{NOT_APPLIED}: {reason.strerror or reason}"
+            outcome = f"{NOT_APPLIED}: {reason.strerror or reason}{self._keep_held(run, reply, label, reason)}"
         if self._folder.takes_transient and not isinstance(outcome, SettledRun):
             discard_transient(reply.changes, self._folder.store)
         if isinstance(outcome, str):
@@ -152,11 +154,25 @@ class Settlement:
         Raises:
             OSError, ValueError: none was added.
         """
-        folder, files = self._folder.folder, unpack(packed, RunReply).changes
+        return self._add_files(unpack(packed, RunReply).changes, "interrupted")
+
+    def _keep_held(self, run: PreparedRun, reply: RunReply, label: str, reason: OSError) -> str:
+        """Save the files of a valid attempt that a program's open file has blocked. Returns the end of the message."""
+        held = [path for name in (reason.filename, reason.filename2) if name and SYSTEM.is_held(path := Path(name))]
+        if not held or run.audience is Audience.OTHERS or reply.is_borrowed:  # `_add_files` trusts the device
+            return ""
+        written = {path: change for path, change in reply.changes.items() if change.content is not None}
+        with contextlib.suppress(OSError, ValueError):
+            if names := self._add_files(written, label):
+                return f"; another program has {held[0].name} open, so the output is saved as {list_some(names)}"
+        return f"; another program has {held[0].name} open"
+
+    def _add_files(self, files: Entries, label: str) -> list[str]:
+        folder = self._folder.folder
         changes = {
             path: file for path, file in files.items() if file.kind is EntryKind.FILE and _is_plain(folder, path)
         }
-        outcome = self.destination.apply(Attempt(changes, {}, is_home=True, is_finished=False), "interrupted")
+        outcome = self.destination.apply(Attempt(changes, {}, is_home=True, is_finished=False), label)
         return list(map(display_path, outcome.written)) if isinstance(outcome, AppliedAttempt) else []
 
     def _settle(
@@ -191,6 +207,8 @@ class Settlement:
             outcome = check_findings(attempt) or Discard(
                 DiscardReason.FAILURE, f"failed on {reply.device} ({reply.failure})"
             )
+        elif marked := self._check_marks(run, reply, attempt):
+            outcome = marked
         elif reply.was_group_killed and attempt.is_finished and (deleted := attempt.list_deleted()):
             cause = f"it deleted {display_path(deleted[0])}, and left processes running that had to be killed"
             return f"{NOT_APPLIED}: {cause}; let the command wait for them, or stop them"
@@ -266,6 +284,21 @@ class Settlement:
         if run.in_place and self.has_runs_in_place and updated:
             return Discard(DiscardReason.NO_VIEW, f"updated {display_path(updated[0])}, while other runs work in place")
         return None
+
+    def _check_marks(self, run: PreparedRun, reply: RunReply, attempt: Attempt) -> Discard | None:
+        """Copies on other devices lack flags and extended attributes, so removing or listing those does nothing there.
+
+        A run without any effect is therefore repeated here, until one has had no effect here either.
+        """
+        policy, has_effect = self.policy, reply.changes or reply.stdout or reply.failure or check_findings(attempt)
+        if has_effect or policy.ignores_marks or attempt.observations or run.in_place or reply.why_in_place:
+            return None
+        marked = next((path for path in run.named if has_marks(self._folder.folder / os.fsdecode(path))), None)
+        if marked is None or not (policy.has_home and policy.allows_repeats):
+            return None
+        policy.ignores_marks = attempt.is_home
+        detail = f"did nothing on {reply.device}, where {display_path(marked)} lacks its attributes"
+        return None if attempt.is_home else Discard(DiscardReason.MARKS, detail, [marked])
 
     def _describe_in_view(self, run: PreparedRun, reply: RunReply, observed: TaskObservations) -> Attempt:
         is_home, policy = run.audience >= Audience.HOME or reply.proof == self._folder.secret, self.policy

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.file_attributes import read_extended, read_flags
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 _FICLONE: Final = 0x40049409
@@ -77,13 +78,9 @@ def copy_ownership(original: Path, copy: Path | int) -> None:
 
 
 def read_ownership(file: Path | int) -> tuple[object, ...]:
-    """What `copy_ownership` copies, for comparison. Raises OSError."""
+    """The owner, special bits, flags and extended attributes, for comparison. Raises OSError."""
     status = os.stat(file)
-    attributes: list[tuple[str, bytes]] = []
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError):
-            attributes = [(name, os.getxattr(file, name)) for name in sorted(os.listxattr(file))]
-    return status.st_uid, status.st_gid, status.st_mode & 0o7000, *attributes
+    return status.st_uid, status.st_gid, status.st_mode & 0o7000, read_flags(status), read_extended(file)
 
 
 def link_to(original: Path, name: Path, *, is_folder: bool) -> None:

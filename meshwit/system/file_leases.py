@@ -1,4 +1,4 @@
-"""File leases of Linux: a process that opens a leased file waits until the holder has reacted.
+"""File leases of Linux and Android: a process that opens a leased file waits until the holder has reacted.
 
 The kernel stops waiting after `/proc/sys/fs/lease-break-time`, by default 45 s. An open with `O_NONBLOCK` does not
 wait, but fails. On other systems no lease is granted.
@@ -27,7 +27,7 @@ _SPARE_DESCRIPTORS: Final = 512
 
 def reserve_descriptors(count: int) -> bool:
     """Make room for this many leases, each of which needs an open file. Returns False if there are no leases."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" and sys.platform != "android":
         return False
     soft, hard = _resource.getrlimit(_resource.RLIMIT_NOFILE)
     try:
@@ -40,7 +40,7 @@ def reserve_descriptors(count: int) -> bool:
 
 def take_lease(descriptor: int, thread: int) -> bool:
     """Lease a file that nobody else has open, until it is closed. `thread` is the native id of one in `await_break`."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" and sys.platform != "android":
         return False
     try:
         _fcntl.fcntl(descriptor, _fcntl.F_SETSIG, signal.SIGURG)  # the default, SIGIO, would end the process
@@ -86,7 +86,7 @@ def is_awaited(descriptor: int) -> bool:
 
 def await_break(timeout_s: float) -> None:
     """Return when a lease that names this thread may have been broken, or after a time."""
-    if sys.platform == "linux":
+    if sys.platform == "linux" or sys.platform == "android":
         with contextlib.suppress(OSError):  # a sandbox may forbid it
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGURG])
             signal.sigtimedwait([signal.SIGURG], timeout_s)

@@ -1,7 +1,8 @@
 """Files that one program replaces or removes while others read them.
 
-Windows refuses to replace or remove an open file, and to open one that is being replaced. Readers and virus scanners
-hold a file only briefly, so each operation is retried there for about half a second.
+Windows refuses to replace or remove an open file, and to open one that is being replaced. Our own readers hold a file
+only briefly, so each operation is retried there for about half a second. A virus scanner can hold a new file for much
+longer, so operations on the results of tasks use `await_release`.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from typing import Final, TypeVar
 from meshwit.system import SYSTEM
 
 T = TypeVar("T")
+HELD_S_MAX: Final = 60.0
+"""As long as the package graceful-fs waits for scanners. A file that a person keeps open delays a job by this time."""
 _ROUNDS: Final = 50
 _TRIES_PER_ROUND: Final = 4
 _WAIT_MAX_S: Final = 0.02
@@ -29,6 +32,24 @@ def replace_file(source: Path | str, target: Path) -> None:
     _retry(lambda: os.replace(source, target))
 
 
+def await_release(call: Callable[[], T], *paths: Path) -> T:
+    """The result of a call, which is repeated while Windows refuses it and a program holds one of these files."""
+    deadline = time.monotonic() + HELD_S_MAX
+    while True:
+        try:
+            return _retry(call)
+        except PermissionError:
+            if SYSTEM.can_remove_open_files:
+                raise
+            if time.monotonic() > deadline or not any(map(SYSTEM.is_held, paths)):
+                return call()  # the file may have been released just now
+
+
+def replace_when_released(source: Path, target: Path) -> None:
+    """`replace_file` for the result of a task. Raises OSError."""
+    await_release(lambda: os.replace(source, target), source, target)
+
+
 def replace_with_same_content(source: Path | str, target: Path) -> None:
     """`replace_file` for a target that is named by its content, and that another process may have just written.
 
@@ -38,8 +59,9 @@ def replace_with_same_content(source: Path | str, target: Path) -> None:
         replace_file(source, target)
     except PermissionError:
         if not target.is_file() or target.stat().st_size != os.path.getsize(source):
-            raise
-        remove_file(Path(source))
+            replace_when_released(Path(source), target)
+        else:
+            await_release(Path(source).unlink, Path(source))
 
 
 def remove_file(path: Path) -> None:

@@ -95,6 +95,8 @@ class OperatingSystem(ABC):
     """Shells for commands, best first. On Windows, `bash` would start another system."""
     shell_alters_arguments = False
     """The POSIX shell may not receive a command unchanged as an argument."""
+    path_length_max: int | None = None
+    """The longest path that all programs can use, if ordinary paths come near it."""
     command_bytes_max = 120_000
     """The longest command line that can start a program."""
     _last_umask = 0o077
@@ -321,6 +323,10 @@ class OperatingSystem(ABC):
     def hard_link(self, source: Path, name: Path) -> None:
         """Give a file a second name. Raises OSError, also if the system or the disk has no hard links."""
         os.link(source, name)
+
+    def is_held(self, path: Path, *, is_exclusive: bool = False) -> bool:
+        """Whether an open file cannot be replaced; with `is_exclusive`, whether it cannot even be renamed."""
+        return False
 
     @abstractmethod
     def rename_exclusive(self, source: Path, target: Path) -> bool:

@@ -28,11 +28,13 @@ if TYPE_CHECKING:
 
     import psutil
 
+    from meshwit.system import file_replacement as _replacement
     from meshwit.system import windows_objects as _objects
 else:
     ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
     glob, _objects = map(lazy_module, ("glob", "meshwit.system.windows_objects"))
+    _replacement = lazy_module("meshwit.system.file_replacement")
 
 _LOCKED_BYTE: Final = 1 << 20
 """A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
@@ -50,6 +52,7 @@ class Windows(OperatingSystem):
     permission_mask = 0o755  # Python reports every writable file as writable by all
     stored_mode_mask = 0o666
     shell_alters_arguments = True  # the runtime of Git's `sh` halves `\\`, and cuts an argument after 8,186 characters
+    path_length_max = 259
     command_bytes_max = 32_000
 
     def version(self) -> str:
@@ -133,8 +136,11 @@ class Windows(OperatingSystem):
             folder.mkdir(parents=True, exist_ok=True)
         return folder
 
+    def is_held(self, path: Path, *, is_exclusive: bool = False) -> bool:
+        return _objects.is_open(str(path), is_exclusive=is_exclusive)
+
     def rename_exclusive(self, source: Path, target: Path) -> bool:
-        source.rename(target)
+        _replacement.await_release(lambda: source.rename(target), source)
         return True
 
     def try_lock(self, descriptor: int) -> bool:

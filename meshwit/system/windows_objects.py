@@ -1,4 +1,4 @@
-"""Job objects, power requests and sessions of Windows, for which Python has no module."""
+"""Job objects, power requests, sessions and open files of Windows, for which Python has no module."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ _QUERY_LIMITED_INFORMATION: Final = 0x1000
 _SIMPLE_STRING: Final = 1
 _SYSTEM_REQUIRED: Final = 1
 _SESSION_ACTIVE: Final = 0
+_DELETE, _SHARE_ALL, _OPEN_EXISTING, _SHARING_VIOLATION = 0x10000, 7, 3, 32
 _THIS_PROCESS: Final = c_void_p(-1)
 
 
@@ -66,6 +67,17 @@ def is_in_job(pid: int) -> bool:
         ctypes.windll.kernel32.IsProcessInJob(process, None, ctypes.byref(answer))
         ctypes.windll.kernel32.CloseHandle(process)
     return bool(answer.value)
+
+
+def is_open(path: str, *, is_exclusive: bool) -> bool:
+    """Whether a process has a file open. A lack of permission gives another error than that."""
+    kernel = ctypes.WinDLL("kernel32", use_last_error=True)
+    kernel.CreateFileW.restype = c_void_p
+    handle = kernel.CreateFileW(path, _DELETE, _SHARE_ALL if is_exclusive else 0, None, _OPEN_EXISTING, 0, None)
+    if handle == _THIS_PROCESS.value:  # -1 also stands for a failure
+        return ctypes.get_last_error() == _SHARING_VIOLATION
+    kernel.CloseHandle(c_void_p(handle))
+    return False
 
 
 @contextlib.contextmanager

@@ -126,6 +126,7 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
         swept: deleted files that such a cleaner may have taken.
         needs: the run has not started, because the device needs this `Completeness`. Earlier releases learn that
             from the paths that count as missed.
+        was_searched: another program has gone through the copy, and may be the one that used or missed paths.
     """
 
     outside: bytes = b""
@@ -139,6 +140,7 @@ class CopyFindings(msgspec.Struct, frozen=True, omit_defaults=True):
     was_cleaned: bool = False
     swept: list[bytes] = []
     needs: int = 0
+    was_searched: bool = False
 
 
 def describe_status(status: os.stat_result | None) -> PathEntry:

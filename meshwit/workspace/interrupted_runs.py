@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from meshwit.system import SYSTEM
+from meshwit.system.file_replacement import await_release
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, PathEntry
 from meshwit.workspace.path_kinds import PathKinds, classify_by_names, is_by_product
 from meshwit.workspace.paths import remove_tree, status_of
@@ -86,7 +87,7 @@ def marked_attempt(private: Path, folder: Path, job: str) -> Iterator[None]:
     """Surrounds a run, so that its job can find the copy if this process is killed. Raises OSError."""
     (private / _MARKER).write_bytes(msgspec.msgpack.encode(_Marker(job, os.fsencode(folder))))
     yield
-    (private / _MARKER).unlink()
+    await_release((private / _MARKER).unlink, private / _MARKER)
 
 
 def _has_recent_attempt(private: Path) -> bool:
@@ -104,7 +105,7 @@ def _has_recent_attempt(private: Path) -> bool:
 def collect_leftovers(parent: Path, job: str, packer: ContentPacker) -> Entries:
     """Take the files that a job's interrupted runs wrote, and delete their copies. Raises OSError."""
     entries: Entries = {}
-    for file in sorted(parent.glob(f"workspace-*-*/{_MARKER}")):
+    for file in sorted(private / _MARKER for private in parent.glob("workspace-*-*")):
         try:
             marker, began_ns = msgspec.msgpack.decode(file.read_bytes(), type=_Marker), file.stat().st_mtime_ns
         except (OSError, msgspec.MsgspecError):

@@ -18,7 +18,6 @@ from meshwit.workspace.commits.rerun_placement import RunPlace
 from meshwit.workspace.folder_listing import Audience
 
 PYTHON = Path(sys.executable)
-COMMAND = f"{PYTHON.name} -B s.py"
 
 
 class BothEnds:
@@ -26,6 +25,7 @@ class BothEnds:
 
     Attributes:
         places: where each attempt has run, in order.
+        words: the arguments of the script.
     """
 
     def __init__(self, base: Path) -> None:
@@ -33,6 +33,7 @@ class BothEnds:
         self.folder.mkdir(parents=True)
         self.scratch.mkdir()
         self.places: list[str] = []
+        self.words = ""
         self.settlement: Settlement | None = None
 
     def write(self, files: dict[str, bytes]) -> None:
@@ -53,12 +54,12 @@ class BothEnds:
         caller = CallerFolder(self.folder, store, os.environ, Audience.OWNER)
         self.settlement = Settlement(caller, "job", allows_repeats=allows_repeats)
         variables = {**os.environ, HOME_VARIABLE: f"{caller.secret}:{os.fsencode(self.folder).hex()}"}
-        outcome = self.settlement.policy.start
+        outcome, command = self.settlement.policy.start, f"{PYTHON.name} -B s.py {self.words}"
         while not isinstance(outcome, SettledRun):
             at_home = is_home or outcome.place is not RunPlace.ANYWHERE
             host = RunHost("home" if at_home else "worker", store, self.scratch, at_home, variables if at_home else {})
             options = CommandOptions(allows_repeats=allows_repeats)
-            run = caller.prepare(COMMAND, (), options, course=outcome, audience=Audience.HOME if at_home else None)
+            run = caller.prepare(command, (), options, course=outcome, audience=Audience.HOME if at_home else None)
             reply, packed = execute(run.packed, host, log=False)
             print(host.name, reply.error, reply.stderr, reply.missed, reply.findings)  # shown if a test fails
             if reply.started:

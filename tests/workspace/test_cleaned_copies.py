@@ -68,6 +68,7 @@ class Job:
 
 
 def clean(folder, ages):
+    subprocess.run(["chmod", "u+r", *folder.glob("*/workspace-*"), folder], check=True)  # cleaners run as root
     subprocess.run(["find", folder, "-type", "f", *ages, "-delete"], check=True)
 
 
@@ -168,3 +169,13 @@ def test_a_cleaner_on_another_device(tmp_path, line, code):
         done = job.run(line, cleaner, code)
         assert "cleaner" in done.stdout + done.stderr
         assert shell.files() == job.before | ({} if code else {"out": b"done"})
+
+
+@pytest.mark.parametrize("search", ["du -s", "grep -r anything"])
+def test_another_programs_search_has_no_effect(job, tmp_path, search):
+    def search_scratch(_):
+        job.shell(f"{search} {tmp_path}/scratch", code=None)
+
+    job.run(f"MESHWIT_SCRATCH={tmp_path}/scratch meshwit each python work.py ::: a.mov", search_scratch)
+    [copy] = job.list_attempts()
+    assert copy != job.shell.folder and job.shell.files() == job.before | {"out": b"done"}

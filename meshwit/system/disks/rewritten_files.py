@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 from meshwit.system.file_copies import ignore_refusal
-from meshwit.system.file_replacement import replace_file
+from meshwit.system.file_replacement import await_release, replace_when_released
 
 _ctypes = lazy_module("ctypes")
 _COPYFILE_ACL, _COPYFILE_XATTR = 1, 4
@@ -30,7 +31,7 @@ def replace_rewritten(new: Path, file: Path) -> None:
     elif sys.platform == "win32":
         replace_on_windows(_ctypes.WinDLL("kernel32"), new, file)
     else:
-        replace_file(new, file)
+        replace_when_released(new, file)
 
 
 def replace_on_macos(libc: Any, new: Path, file: Path) -> None:
@@ -41,15 +42,20 @@ def replace_on_macos(libc: Any, new: Path, file: Path) -> None:
         created = reply.raw[4:]
         libc.setattrlist(target, _CREATION_TIME, created, _ctypes.c_size_t(len(created)), 0)
     libc.copyfile(source, target, None, _COPYFILE_ACL | _COPYFILE_XATTR)
-    replace_file(new, file)
+    replace_when_released(new, file)
     _restore_times(file, before)
 
 
 def replace_on_windows(kernel32: Any, new: Path, file: Path) -> None:
     """Implement `replace_rewritten` with `ReplaceFileW`, which also keeps named streams."""
     flags, before = _REPLACEFILE_IGNORE_MERGE_ERRORS | _REPLACEFILE_IGNORE_ACL_ERRORS, new.stat()
-    if not kernel32.ReplaceFileW(str(file), str(new), None, flags, None, None):
-        replace_file(new, file)  # after every failure, the new file still has its own name
+
+    def replace() -> None:
+        is_held = SYSTEM.is_held(file, is_exclusive=True) or SYSTEM.is_held(new)  # a failure can leave a temporary file
+        if is_held or not kernel32.ReplaceFileW(str(file), str(new), None, flags, None, None):
+            os.replace(new, file)  # after every failure, the new file still has its own name
+
+    await_release(replace, new, file)
     _restore_times(file, before)
 
 

@@ -66,6 +66,7 @@ class RunCourse(NamedTuple):
         has_company: although its place is `ALONE`, other runs have gone on.
         may_restore: its result may come from the run cache.
         suspects_cleaner: an attempt was discarded for that reason. If the next deletes old files too, they count.
+        suspects_search: an attempt was discarded for accesses that another program may have made.
     """
 
     place: RunPlace = RunPlace.ANYWHERE
@@ -81,6 +82,7 @@ class RunCourse(NamedTuple):
     has_company: bool = False
     may_restore: bool = True
     suspects_cleaner: bool = False
+    suspects_search: bool = False
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -98,13 +100,14 @@ class RepeatPolicy:
         requires_view: no run may use a copy.
         distrusts_failures: they do not count, although that device is away.
         deletes_old_files: a repeat has shown that the job's runs do so themselves, and not a cleaner.
+        ignores_marks: a run here has done nothing to files that have flags or extended attributes.
         left_out: the devices that get no further runs, with the reason.
         start: the course of new runs.
     """
 
     def __init__(self, may_send: Callable[[Sequence[bytes]], bool], *, allows_repeats: bool = True) -> None:
         self.has_home, self.allows_repeats = True, allows_repeats
-        self.requires_view = self.distrusts_failures = self.deletes_old_files = False
+        self.requires_view = self.distrusts_failures = self.deletes_old_files = self.ignores_marks = False
         self.left_out: dict[str, str] = {}
         self.start = FIRST_COURSE
         self.file_uses: dict[bytes, FileUse] = {}
@@ -136,6 +139,9 @@ class RepeatPolicy:
             if self.requires_view:
                 return None
             return course._replace(may_view=False, cause=discard.detail)
+        is_by_access = discard.reason in (DiscardReason.OUTSIDE, DiscardReason.UNSENT)
+        if is_by_access and attempt.findings.was_searched and not course.suspects_search:  # in a new copy
+            return course._replace(suspects_search=True, cause=course.cause or "shared its copy with another program")
         place = self._choose_place(course, discard, attempt)
         if place is RunPlace.IN_PLACE and not (attempt.is_finished or attempt.missed):
             return None  # it would stop halfway again, and there nothing could be undone

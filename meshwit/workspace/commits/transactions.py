@@ -31,7 +31,7 @@ from meshwit.system import SYSTEM
 from meshwit.system.disks.file_sync import sync_paths
 from meshwit.system.disks.rewritten_files import replace_rewritten
 from meshwit.system.file_copies import ignore_refusal
-from meshwit.system.file_replacement import replace_file
+from meshwit.system.file_replacement import await_release, replace_when_released
 from meshwit.workspace.paths import display_path, fold_name, status_of
 
 INHERITED_MODE: Final = -1
@@ -197,7 +197,7 @@ class TransactionSteps:
                     SYSTEM.hard_link(file, spare)
                     self._linked.add(step.path)
             if step.path not in self._linked:
-                replace_file(file, spare)
+                replace_when_released(file, spare)
 
     def place(self) -> None:
         """Perform the second phase. Raises FileExistsError if two names turn out to be one on this disk."""
@@ -216,11 +216,11 @@ class TransactionSteps:
             if step.is_rewritten and step.path in self._linked:
                 replace_rewritten(self._file(step.spare), file)
             else:
-                replace_file(self._file(step.spare), file)
+                replace_when_released(self._file(step.spare), file)
         for step in self._transaction.renamed:
             _rename(self._file(step.spare), self._file(step.path))
         for addition in self._transaction.appended:
-            with self._file(addition.spare).open("rb") as staged, self._file(addition.path).open("ab") as target:
+            with self._file(addition.spare).open("rb") as staged, _open_end(self._file(addition.path)) as target:
                 shutil.copyfileobj(staged, target, 1 << 20)
         for change in reversed(self._transaction.attributes):  # children first: a folder may become inaccessible
             self._set_attributes(change.path, *change.after)
@@ -307,7 +307,7 @@ class TransactionSteps:
         if step.path in self._kept and not os.path.lexists(self._file(self._kept[step.path])):
             return  # this is still the original
         if status.st_mtime_ns == step.modified_ns and status.st_size <= step.size:  # a power cut may have shortened it
-            replace_file(self._file(step.path), spare)
+            replace_when_released(self._file(step.path), spare)
         else:
             self._note_changed(step.path)
 
@@ -330,7 +330,7 @@ class TransactionSteps:
             return
         if (status := self._find(step.path)) is None:
             file.parent.mkdir(parents=True, exist_ok=True)
-            replace_file(spare, file)
+            replace_when_released(spare, file)
         elif step.is_replaced and kept.st_ino and os.path.samestat(kept, status):
             # `take` has linked the file, and nothing has replaced it yet.
             spare.unlink()
@@ -386,6 +386,10 @@ class TransactionSteps:
         return self._folder / os.fsdecode(path)
 
 
+def _open_end(file: Path) -> BinaryIO:
+    return await_release(lambda: file.open("ab"), file)
+
+
 def _stage_again(tail: BinaryIO, staged: Path, size: int) -> None:
     """Save the appended bytes before they are cut off.
 
@@ -410,7 +414,7 @@ def _is_part_of(found: BinaryIO, intended: BinaryIO) -> bool:
 def _rename(source: Path, target: Path) -> None:
     """Rename a file without replacing another. The target may be the same file in another spelling."""
     if fold_name(str(source)) == fold_name(str(target)) and target.exists() and target.samefile(source):
-        replace_file(source, target)
+        replace_when_released(source, target)
     else:
         rename_to_new(source, target)
 

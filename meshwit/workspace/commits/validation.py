@@ -34,6 +34,7 @@ class DiscardReason(enum.Enum):
     DELETION = "deleted a file on another device"
     CLEANED = "deleted old files or met a cleaner"
     SPECIAL = "made a change that only works in place"
+    MARKS = "may have needed the attributes of a file"
     FAILURE = "failed in a way that had to be checked here"
     UNUSABLE = "returned changes that could not be applied"
     PRIVATE = "needed a private file"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import hashlib
 import mmap
@@ -17,8 +18,11 @@ from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
+from meshwit.files.copy_paths import find_copy_paths
 from meshwit.system import SYSTEM
+from meshwit.system.disks.file_attributes import read_creation_time, read_flags
 from meshwit.system.file_copies import read_ownership
+from meshwit.system.file_replacement import await_release
 from meshwit.workspace.copies.cleaner_traces import select_swept
 from meshwit.workspace.copies.placeholders import UNREAD_NS, AccessRecording, Placeholders, reset_access_time
 from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, CopyFindings, Entries, EntryKind, PathEntry
@@ -27,6 +31,8 @@ from meshwit.workspace.paths import CACHE_FOLDER, display_path, have_same_start,
 CHANGES_MAX: Final = 200_000
 TEXT_BYTES_MAX: Final = 256_000_000
 """The path of the copy is replaced in outputs up to this size."""
+GUARD_TARGETS: Final = "omitted"
+"""The folder beside a copy into which its guards point. It is empty unless a run has written through one."""
 _CLOCK_SLACK_NS: Final = 2 * 10**9
 
 
@@ -44,6 +50,7 @@ class LaidOut(NamedTuple):
     is_guard: bool
     digest: bytes = b""
     folder_ns: int = 0
+    created_s: float = 0
 
     @property
     def is_hollow(self) -> bool:
@@ -67,25 +74,35 @@ def digest_of(data: bytes) -> bytes:
 def stamp_of(status: os.stat_result) -> tuple[int, ...]:
     """Equal if a path has not been changed, or followed in the case of a guard."""
     if stat.S_ISDIR(status.st_mode):
-        return status.st_mode, status.st_uid, status.st_gid
+        return status.st_mode, status.st_uid, status.st_gid, read_flags(status)
     is_guard = stat.S_ISLNK(status.st_mode) and status.st_mtime_ns < UNREAD_NS
-    return status.st_mode, status.st_size, status.st_mtime_ns, status.st_ctime_ns, is_guard and status.st_atime_ns
+    times = status.st_mtime_ns, status.st_ctime_ns, is_guard and status.st_atime_ns
+    return status.st_mode, status.st_size, *times, read_flags(status)  # Windows reports no time for a change of flags
 
 
 def replace_root(file: Path, root: bytes, real_root: bytes | None) -> bool:
-    """Replace the path of the copy in a text file. Returns False if it remains. Raises OSError."""
-    status = file.stat()
-    if status.st_size < len(root):
+    """Replace the path of the copy in a text file. Returns False if it remains. Raises OSError.
+
+    Every spelling of the path has the random name of the folder above `root`, so none goes unnoticed.
+    """
+    status, name = file.stat(), root.replace(b"\\", b"/").split(b"/")[-2]
+    if status.st_size < len(name):
         return True
     with file.open("rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as data:
-        if data.find(root) < 0:
-            return True
+        if data.find(name) < 0:  # PowerShell and other programs of Windows write UTF-16
+            return not (b"\\" in root or data[:2] == codecs.BOM_UTF16_LE) or data.find(_as_utf_16(name)) < 0
         if real_root is None or status.st_size > TEXT_BYTES_MAX or data.find(b"\0") >= 0 or data[:4] == b"%PDF":
             return False
-        text = data[:].replace(root + b"/", real_root + b"/").replace(root, real_root or b"/")
+        text = find_copy_paths(root, real_root).replace(data[:])
     file.chmod(0o600)
-    file.write_bytes(text)
-    return True
+    with await_release(lambda: file.open("r+b"), file) as target:  # Windows refuses to create a hidden file again
+        target.write(text)
+        target.truncate()
+    return name not in text
+
+
+def _as_utf_16(name: bytes) -> bytes:
+    return os.fsdecode(name).encode("utf-16-le")
 
 
 class ChangeFinder:
@@ -181,7 +198,7 @@ class ChangeFinder:
                 laid is None
                 or laid.stamp != stamp_of(status)
                 or path in used
-                or (laid.entry.kind is EntryKind.FOLDER and self._has_set_time(laid, status))
+                or (laid.entry.kind is EntryKind.FOLDER and self._has_changed_folder(path, laid, status))
             ):
                 self.touched.append(path)
             elif self._recording and status.st_atime_ns > UNREAD_NS and laid.entry.kind is EntryKind.FILE:
@@ -192,6 +209,12 @@ class ChangeFinder:
 
     def _is_replaced(self, path: bytes, status: os.stat_result) -> bool:
         return path != b"." and (path not in self._placed or self._placed[path].inode != status.st_ino)
+
+    def _has_changed_folder(self, path: bytes, laid: LaidOut, status: os.stat_result) -> bool:
+        may_differ = self._recording and status.st_ctime_ns >= self._began_ns - _CLOCK_SLACK_NS
+        return self._has_set_time(laid, status) or bool(
+            may_differ and read_ownership(self._file(path)) != laid.ownership
+        )
 
     def _has_set_time(self, laid: LaidOut, status: os.stat_result) -> bool:
         """Whether the run has dated a folder, rather than only changed its contents."""
@@ -216,9 +239,9 @@ class ChangeFinder:
 
     def _check_stand_ins(self) -> None:
         """A run may move or delete a placeholder on the caller's device. Any other use of a stand-in is a miss."""
-        written = {file.name for file in self._private.glob("omitted-*")}
+        written = set(os.listdir(self._private / GUARD_TARGETS))
         for name in written:
-            remove_tree(self._private / name)
+            remove_tree(self._private / GUARD_TARGETS / name)
         if written:  # access times are optional
             guards = (path for path, laid in self._placed.items() if laid.is_guard and path not in self.touched)
             self.touched += [path for path in guards if self._file(path).readlink().name in written]
@@ -307,8 +330,14 @@ class ChangeFinder:
 
     def _check_ownership(self, path: bytes, status: os.stat_result, earlier: LaidOut | None) -> None:
         has_special_bits = stat.S_ISREG(status.st_mode) and status.st_mode & 0o7000
-        is_comparable = earlier and stat.S_IFMT(earlier.stamp[0]) == stat.S_IFMT(status.st_mode)
-        if has_special_bits or (earlier and is_comparable and read_ownership(self._file(path)) != earlier.ownership):
+        if earlier and stat.S_IFMT(earlier.stamp[0]) == stat.S_IFMT(status.st_mode):
+            # Setting the modification time can move the creation date too.
+            has_same_time = stat.S_ISREG(status.st_mode) and status.st_mtime_ns == earlier.stamp[2]
+            is_redated = has_same_time and read_creation_time(status) != earlier.created_s
+            differs = is_redated or read_ownership(self._file(path)) != earlier.ownership
+        else:  # programs hide a name that begins with a dot only to imitate other systems
+            differs = bool(read_flags(status)) and not path.rpartition(b"/")[2].startswith(b".")
+        if has_special_bits or differs:
             self._special = f"changed the owner, group or attributes of {display_path(path)}"
 
     def _has_same_content(self, path: bytes, source: bytes) -> bool:

@@ -22,10 +22,13 @@ import msgspec
 from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
+from meshwit.system.disks.file_attributes import copy_marks, read_creation_time
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
+from meshwit.system.file_replacement import await_release
 from meshwit.workspace.copies.cleaner_traces import Bait
-from meshwit.workspace.copies.copy_changes import ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
+from meshwit.workspace.copies.copy_changes import GUARD_TARGETS, ChangeFinder, CopyChanges, LaidOut, digest_of, stamp_of
 from meshwit.workspace.copies.decoys import make_decoy, make_hollow_folder, stopping_readers, was_used
+from meshwit.workspace.copies.outside_searches import SearchBarrier
 from meshwit.workspace.copies.parent_folders import Lineage, ParentFolders
 from meshwit.workspace.copies.placeholders import (
     OLD_ACCESS_NS,
@@ -74,7 +77,9 @@ class Workspace:
         self.private = make_private_folder(parent)
         self.folder = self.private / inner
         self.folder.mkdir(parents=True)
-        self.allows_decoys = False
+        (self.private / GUARD_TARGETS).mkdir()
+        self.allows_decoys = self._has_remains = False
+        self._barrier: SearchBarrier | None = None
         self._store, self._bait = store, Bait(self.private)
         self._placed: dict[bytes, LaidOut] = {}
         self._layers: dict[StoredContent, Entries] = {}
@@ -105,6 +110,15 @@ class Workspace:
         """Whether a cleaner of old files has been here since the last `collect`. Any file may then be missing."""
         return self._bait.is_taken
 
+    @property
+    def _was_searched(self) -> bool:
+        return self._barrier is not None and self._barrier.was_passed
+
+    @property
+    def is_reusable(self) -> bool:
+        """Whether only meshwit and its runs have used the copy, and it holds nothing but what was laid out."""
+        return not (self.was_cleaned or self._was_searched or self._has_remains) and self.folder.exists()
+
     def move_below(self, lineage: Lineage, source: Path | None = None, *, is_validated: bool = True) -> None:
         """Give the copy these parents.
 
@@ -115,6 +129,8 @@ class Workspace:
         Raises:
             OSError, ValueError: the disk is full, or a name is invalid here.
         """
+        if self._barrier is None and not self.allows_decoys:  # the warden of a sandbox must measure its files
+            self._barrier = SearchBarrier(self.private)
         if (lineage, source, is_validated) == (self._lineage, self._source, self._is_watching):
             return
         if (source, is_validated) != (self._source, self._is_watching):
@@ -145,6 +161,8 @@ class Workspace:
             wanted |= entries
         outdated = [path for path, laid in self._placed.items() if not _fits(laid, wanted.get(path))]
         self._remove(outdated)
+        if self._has_remains:
+            raise OSError("another program holds a file of the copy open")
         self._place_missing(wanted)
         self.date_folders(wanted)
         self._began_ns = time.time_ns()
@@ -178,7 +196,7 @@ class Workspace:
             return Completeness.NAMES, hollow or sorted(partial)
         unnoticed = [] if self.recording.files else decoys
         if not self.recording.folders:  # searches skip hidden folders, of which `.git` is often too large to list
-            unnoticed += (path for path in (*hollow, *partial) if path == b"." or b"/." not in b"/" + path)
+            unnoticed += (path for path in (*hollow, *partial) if not _is_in_hidden_folder(path))
         if unnoticed:
             cause = f"so it would not notice if a run needed {display_path(min(unnoticed))}"
             raise OSError(f"its disk records no access times, {cause}; name that path, or add it with --with")
@@ -266,7 +284,7 @@ class Workspace:
         if self._is_watching:
             finder.watch(self.recording, self._watched, os.fsencode(self.root), real_root, is_home=bool(self._source))
         else:
-            finder.look_for(os.fsencode(self.private))
+            finder.look_for(os.fsencode(self.root))
         used = {path for path, laid in self._placed.items() if self._is_used_decoy(path, laid)}
         try:
             result = finder.find(packer, append_only, rewritten, self._held, used)
@@ -283,7 +301,10 @@ class Workspace:
         for path in self._placed:
             self._rearm(path)
         findings = msgspec.structs.replace(
-            result.findings, outside=outside or result.findings.outside, is_approximate=is_approximate
+            result.findings,
+            outside=outside or result.findings.outside,
+            is_approximate=is_approximate or SYSTEM.path_length_max is not None,  # an output's path may be too long
+            was_searched=self._was_searched,
         )
         if self.was_cleaned:
             findings = msgspec.structs.replace(findings, was_cleaned=True, special="met a cleaner of old files")
@@ -335,6 +356,7 @@ class Workspace:
 
     def _place(self, path: bytes, wanted: PathEntry) -> None:
         file, entry, is_guard, digest = join_inside(self.folder, path), wanted, False, b""
+        self._check_length(path, file)
         if wanted.kind is EntryKind.FOLDER:
             file.mkdir()
             file.chmod(wanted.mode | 0o700)
@@ -350,25 +372,47 @@ class Workspace:
             try:
                 entry, digest = self._copy_original(path, file, is_named=not wanted.is_file)
             except (FileNotFoundError, NotADirectoryError):
-                if self._source and os.path.isfile(join_inside(self._source, path)):
-                    raise  # Windows reports it like this if the path of the copy is too long
+                if self._source and _is_listed(join_inside(self._source, path)):
+                    raise  # Windows reports it like this if a path is too long
                 return
             except (PermissionError, IsADirectoryError):
                 entry, is_guard = PathEntry(EntryKind.OMITTED), True
         if is_guard:
             self._guards += 1
             if not (
-                (self._source or self.recording.links) and make_guard(file, self.private / f"omitted-{self._guards}")
+                (self._source or self.recording.links)
+                and make_guard(file, self.private / GUARD_TARGETS / str(self._guards))
             ):
                 if self._source:
                     raise NotPortableError(f"works beside {display_path(path)}, which cannot be copied")
                 make_hollow_folder(file)
+        elif self._source and entry.kind is not EntryKind.LINK:
+            copy_marks(join_inside(self._source, path), file)
         status = file.lstat()
         ownership = (
             read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
         )
-        self._placed[path] = LaidOut(wanted, entry, stamp_of(status), status.st_ino, ownership, is_guard, digest)
+        self._placed[path] = LaidOut(
+            wanted,
+            entry,
+            stamp_of(status),
+            status.st_ino,
+            ownership,
+            is_guard,
+            digest,
+            created_s=read_creation_time(status),
+        )
         self._rearm(path)
+
+    def _check_length(self, path: bytes, file: Path) -> None:
+        """Even where this process can create such a file, many programs would not find it."""
+        if (limit := SYSTEM.path_length_max) is None or len(str(file)) <= limit:
+            return
+        if self._source is None:
+            if not _is_in_hidden_folder(path):  # such as a virtual environment, which is never sent
+                raise OSError(f"the path of {display_path(path)} would have more than {limit} characters there")
+        elif len(str(join_inside(self._source, path))) <= limit:
+            raise NotPortableError(f"works beside {display_path(path)}, whose copy would have too long a path")
 
     def _rearm(self, path: bytes) -> None:
         """Forget our own look at a decoy, which some disks record; see `file_times`."""
@@ -445,7 +489,7 @@ class Workspace:
         for path in sorted(paths):
             laid = self._forget(path)
             has_folders |= laid is not None and laid.entry.kind is EntryKind.FOLDER
-            remove_tree(self.folder / os.fsdecode(path))
+            self._has_remains |= not _remove_when_released(self.folder / os.fsdecode(path))
         for path in sorted(self._placed) if has_folders else ():
             if b"/" in path and path.rpartition(b"/")[0] not in self._placed:
                 self._forget(path)
@@ -454,6 +498,24 @@ class Workspace:
         self._placeholders.release(path)
         self._copied_bytes -= self._copied.pop(path, 0)
         return self._placed.pop(path, None)
+
+
+def _remove_when_released(path: Path) -> bool:
+    """Returns False if something remains, which the next run would seem to have made."""
+
+    def remove() -> None:
+        remove_tree(path)
+        if os.path.lexists(path):
+            raise PermissionError(str(path))
+
+    remove_tree(path)
+    if SYSTEM.can_remove_open_files or not os.path.lexists(path):
+        return True
+    try:
+        await_release(remove, path, *(Path(folder, name) for folder, _, names in os.walk(path) for name in names))
+    except PermissionError:
+        return False
+    return True
 
 
 def _fits(laid: LaidOut, wanted: PathEntry | None) -> bool:
@@ -475,6 +537,18 @@ def _misleads(path: bytes, laid: LaidOut) -> bool:
 
 def _is_hidden(path: bytes) -> bool:
     return path.rpartition(b"/")[2].startswith(b".")
+
+
+def _is_in_hidden_folder(path: bytes) -> bool:
+    """Also true for a path that is hidden itself."""
+    return path != b"." and b"/." in b"/" + path
+
+
+def _is_listed(file: Path) -> bool:
+    try:
+        return file.name in os.listdir(file.parent)
+    except OSError:
+        return False
 
 
 def _parent(path: bytes) -> bytes:
@@ -508,7 +582,7 @@ class KeptWorkspace:
     def use(self, parent: Path, store: BlobSource) -> Iterator[Workspace]:
         """The workspace for one run. An error discards it."""
         with self._lock:
-            if self._workspace is None or self._workspace.was_cleaned or not self._workspace.folder.exists():
+            if self._workspace is None or not self._workspace.is_reusable:
                 self.discard()
                 self._workspace = Workspace(parent, store)
                 threading.Thread(target=self._expire, args=(self._workspace,), daemon=True).start()
