@@ -11,7 +11,7 @@ from typing import BinaryIO, Final
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.file_copies import copy_mode
-from meshwit.system.file_replacement import replace_file
+from meshwit.system.file_replacement import await_release, replace_file
 
 _PIECE_BYTES: Final = 1 << 20
 
@@ -89,7 +89,7 @@ def write_private(
 
 def rename_to_new(file: Path, target: Path) -> None:
     """Rename a file without overwriting. Raises FileExistsError, or OSError (e.g. across disks)."""
-    if SYSTEM.rename_exclusive(file, target):
+    if await_release(lambda: SYSTEM.rename_exclusive(file, target), file):
         return
     target.touch(exist_ok=False)  # no hard links, as on a memory card: the target is briefly an empty file
     try:

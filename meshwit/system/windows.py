@@ -28,13 +28,11 @@ if TYPE_CHECKING:
 
     import psutil
 
-    from meshwit.system import file_replacement as _replacement
     from meshwit.system import windows_objects as _objects
 else:
     ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
     glob, _objects = map(lazy_module, ("glob", "meshwit.system.windows_objects"))
-    _replacement = lazy_module("meshwit.system.file_replacement")
 
 _LOCKED_BYTE: Final = 1 << 20
 """A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
@@ -140,7 +138,7 @@ class Windows(OperatingSystem):
         return _objects.is_open(str(path), is_exclusive=is_exclusive)
 
     def rename_exclusive(self, source: Path, target: Path) -> bool:
-        _replacement.await_release(lambda: source.rename(target), source)
+        source.rename(target)
         return True
 
     def try_lock(self, descriptor: int) -> bool:
