@@ -50,6 +50,7 @@ class Windows(OperatingSystem):
     permission_mask = 0o755  # Python reports every writable file as writable by all
     stored_mode_mask = 0o666
     shell_alters_arguments = True  # the runtime of Git's `sh` halves `\\`, and cuts an argument after 8,186 characters
+    path_length_max = 259
     command_bytes_max = 32_000
 
     def version(self) -> str:
@@ -132,6 +133,9 @@ class Windows(OperatingSystem):
         with suppress(OSError):
             folder.mkdir(parents=True, exist_ok=True)
         return folder
+
+    def is_held(self, path: Path, *, is_exclusive: bool = False) -> bool:
+        return _objects.is_open(str(path), is_exclusive=is_exclusive)
 
     def rename_exclusive(self, source: Path, target: Path) -> bool:
         source.rename(target)
