@@ -13,6 +13,7 @@ from typing import BinaryIO, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.system.disks.file_attributes import read_extended, read_flags
+from meshwit.system.disks.file_times import read_status
 
 _ctypes, _fcntl = lazy_module("ctypes"), lazy_module("fcntl")
 _FICLONE: Final = 0x40049409
@@ -79,7 +80,7 @@ def copy_ownership(original: Path, copy: Path | int) -> None:
 
 def read_ownership(file: Path | int) -> tuple[object, ...]:
     """The owner, special bits, flags and extended attributes, for comparison. Raises OSError."""
-    status = os.stat(file)
+    status = os.stat(file) if isinstance(file, int) else read_status(file)
     return status.st_uid, status.st_gid, status.st_mode & 0o7000, read_flags(status), read_extended(file)
 
 

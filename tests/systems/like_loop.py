@@ -84,7 +84,7 @@ def test_jobs_that_end_on_the_other_system_are_delivered(pair, order, kind, seed
     caller, other = pair[::order]
     with comparison_on(caller) as call:
         job = call("detach", seed, kind)
-        wait_for(lambda: caller.job(job).get("protection", "").startswith("protected"), "it is protected", *pair)
+        wait_for(lambda: other.job(job), "the standby knows the job", *pair)
         caller.run_ok("down")
         caller.stop()
         try:

@@ -127,11 +127,13 @@ class Comparison(logging.Handler):
         return {"kind": self._case.kind, "offered": len(results), "failed": failed, "faults": faults}
 
     def detach(self, seed, kind):
-        """Submit a case that can end while this device is off, and return the job's id."""
+        """Submit a case that can end while this device is off. Returns the job's id once its files are sent."""
         self._expect(seed, kind=kind, pause_s=0)
         case = self._build(pause_s=AWAY_PAUSE_S)
         if kind == "script":
-            self._handle = meshwit.submit(write_script(case, f"Pause({AWAY_PAUSE_S * 4000});"))
+            script = write_script(case, f"Pause({AWAY_PAUSE_S * 4000});").encode()
+            command = [sys.executable, "-m", "meshwit", "run", "-", "--detach"]
+            self._handle = meshwit.attach(subprocess.check_output(command, input=script).decode().strip())
         elif kind == "map":
             names = load(case)
             self._handle = meshwit.map(names["work"], names["ITEMS"], name=self._folder.name, detach=True)

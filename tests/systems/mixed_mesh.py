@@ -13,7 +13,7 @@ from tests.netlab import Netlab
 from tests.programs.hosts import permanent_folder
 from tests.systems.guests import PATIENCE_S, Guest, WindowsGuest
 
-wait_for = partial(devices.wait_for, patience_s=PATIENCE_S / 3)
+wait_for = partial(devices.wait_for, patience_s=PATIENCE_S / 6)
 from_each_side = pytest.mark.parametrize("order", [1, -1], ids=["linux", "windows"])
 OPTIONS = "--open", "--slots", "1"
 

@@ -5,7 +5,9 @@ On Windows, `os.lstat` opens the file, which some disks record as an access. Tho
 
 from __future__ import annotations
 
+import contextlib
 import os
+import stat
 import struct
 import sys
 from typing import Final, NamedTuple
@@ -35,3 +37,17 @@ def read_times(path: os.PathLike[str] | bytes) -> FileTimes:
             return FileTimes((accessed - _UNIX_EPOCH) * 100, (modified - _UNIX_EPOCH) * 100)
     status = os.lstat(path)
     return FileTimes(status.st_atime_ns, status.st_mtime_ns)
+
+
+def read_status(path: os.PathLike[str] | bytes) -> os.stat_result:
+    """As `os.lstat`, but it does not count as a read of a file. Raises OSError."""
+    if sys.platform != "win32":
+        return os.lstat(path)
+    times, status = read_times(path), os.lstat(path)
+    if status.st_atime_ns == times.accessed_ns or not stat.S_ISREG(status.st_mode):
+        return status
+    with contextlib.suppress(PermissionError):  # the file then counts as read, which at worst costs a repeat
+        os.utime(path, ns=times)
+    fields = {name: getattr(status, name) for name in dir(status) if name.startswith("st_")}
+    hidden = {name: value for name, value in fields.items() if name not in os.stat_result.__match_args__}
+    return os.stat_result(status, hidden | {"st_atime_ns": times.accessed_ns})

@@ -21,6 +21,7 @@ import msgspec
 from meshwit.files.copy_paths import find_copy_paths
 from meshwit.system import SYSTEM
 from meshwit.system.disks.file_attributes import read_creation_time, read_flags
+from meshwit.system.disks.file_times import read_status
 from meshwit.system.file_copies import read_ownership
 from meshwit.system.file_replacement import await_release
 from meshwit.workspace.copies.cleaner_traces import select_swept
@@ -204,7 +205,7 @@ class ChangeFinder:
             elif self._recording and status.st_atime_ns > UNREAD_NS and laid.entry.kind is EntryKind.FILE:
                 self._read.append(path)
                 reset_access_time(file := self._file(path), status)
-                self._placed[path] = laid._replace(stamp=stamp_of(file.lstat()))
+                self._placed[path] = laid._replace(stamp=stamp_of(read_status(file)))
         self.touched += self._placed.keys() - self._found.keys()
 
     def _is_replaced(self, path: bytes, status: os.stat_result) -> bool:
@@ -230,7 +231,7 @@ class ChangeFinder:
                 if name == cache and not self._is_home:
                     remove_tree(self._file(prefix + name))
                     continue
-                status = os.lstat(folder + b"/" + (path := prefix + name))
+                status = read_status(folder + b"/" + (path := prefix + name))
                 yield path, status
                 if stat.S_ISDIR(status.st_mode) and not ((laid := self._placed.get(path)) and laid.is_hollow):
                     if status.st_mode & 0o500 != 0o500:

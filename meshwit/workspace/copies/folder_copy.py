@@ -23,6 +23,7 @@ from meshwit.blob import BlobSource
 from meshwit.system import SYSTEM
 from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.disks.file_attributes import copy_marks, read_creation_time
+from meshwit.system.disks.file_times import read_status
 from meshwit.system.file_copies import clone_file, copy_ownership, read_ownership
 from meshwit.system.file_replacement import await_release
 from meshwit.workspace.copies.cleaner_traces import Bait
@@ -323,7 +324,7 @@ class Workspace:
         if placed and self._is_used_decoy(path, placed):
             return True  # replacing it would hide the miss
         try:
-            status = os.lstat(self.folder / os.fsdecode(path))
+            status = read_status(self.folder / os.fsdecode(path))
         except OSError:
             return placed is not None or (b"/" in path and self._is_changed(path.rpartition(b"/")[0]))
         return placed is None or placed.stamp != stamp_of(status)
@@ -388,7 +389,7 @@ class Workspace:
                 make_hollow_folder(file)
         elif self._source and entry.kind is not EntryKind.LINK:
             copy_marks(join_inside(self._source, path), file)
-        status = file.lstat()
+        status = read_status(file)
         ownership = (
             read_ownership(file) if self._is_watching and entry.kind is not EntryKind.LINK and not is_guard else ()
         )
