@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.accounts import FIRST_USER
 from tests.netlab import command, require_netlab
+from tests.programs.hosts import permanent_folder
 
 
 @contextlib.contextmanager
@@ -24,6 +26,24 @@ def mounted(folder, *arguments):
         yield folder
     finally:
         command("umount", "--lazy", str(folder))
+
+
+@contextlib.contextmanager
+def exfat_card(tmp_path):
+    """Yield the top folder of a disk that ignores case, and belongs to the first device's user."""
+    if not (shutil.which("mkfs.exfat") and shutil.which("mount.exfat-fuse") and os.path.exists("/dev/fuse")):
+        pytest.skip("needs exfatprogs and exfat-fuse")
+    require_netlab()
+    with (image := tmp_path / "card.img").open("wb") as file:
+        file.truncate(64 << 20)
+    command("mkfs.exfat", str(image))
+    # Other users get `tmp_path` through an id-mapped mount, which cannot include FUSE.
+    options = f"loop,uid={FIRST_USER},gid={FIRST_USER}"
+    with (
+        permanent_folder() as base,
+        mounted(base / "card", "mount", "-t", "exfat-fuse", "-o", options, image) as folder,
+    ):
+        yield folder
 
 
 class DiskImage:

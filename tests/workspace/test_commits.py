@@ -26,11 +26,9 @@ from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.validation import Attempt, DiscardReason
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import ContentPacker, EntryKind, PathEntry, StoredContent, describe_status
-from tests.accounts import FIRST_USER
 from tests.mesh.devices import wait_for
-from tests.netlab import command, require_netlab
-from tests.programs.hosts import Shell, permanent_folder
-from tests.workspace.disk_images import mounted
+from tests.programs.hosts import Shell
+from tests.workspace.disk_images import exfat_card, mounted
 from tests.workspace.killed_commit import Change, kill_during, read_tree
 
 pytestmark = pytest.mark.skipif(not hasattr(os, "fork") or not shutil.which("bash"), reason="needs fork and bash")
@@ -49,18 +47,7 @@ def shell(tmp_path):
 
 @pytest.fixture
 def exfat(tmp_path):
-    if not (shutil.which("mkfs.exfat") and shutil.which("mount.exfat-fuse") and os.path.exists("/dev/fuse")):
-        pytest.skip("needs exfatprogs and exfat-fuse")
-    require_netlab()
-    with (image := tmp_path / "card.img").open("wb") as file:
-        file.truncate(64 << 20)
-    command("mkfs.exfat", str(image))
-    # Other users get `tmp_path` through an id-mapped mount, which cannot include FUSE.
-    options = f"loop,uid={FIRST_USER},gid={FIRST_USER}"
-    with (
-        permanent_folder() as base,
-        mounted(base / "card", "mount", "-t", "exfat-fuse", "-o", options, image) as folder,
-    ):
+    with exfat_card(tmp_path) as folder:
         yield folder
 
 

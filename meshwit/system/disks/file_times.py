@@ -47,7 +47,7 @@ def read_status(path: os.PathLike[str] | bytes) -> os.stat_result:
     if status.st_atime_ns == times.accessed_ns or not stat.S_ISREG(status.st_mode):
         return status
     with contextlib.suppress(PermissionError):  # the file then counts as read, which at worst costs a repeat
-        os.utime(path, ns=times)
+        os.utime(path, ns=(times.accessed_ns, times.modified_ns))
     fields = {name: getattr(status, name) for name in dir(status) if name.startswith("st_")}
     hidden = {name: value for name, value in fields.items() if name not in os.stat_result.__match_args__}
     return os.stat_result(status, hidden | {"st_atime_ns": times.accessed_ns})
