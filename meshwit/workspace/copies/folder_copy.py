@@ -52,7 +52,7 @@ from meshwit.workspace.entries import (
     open_content,
 )
 from meshwit.workspace.interrupted_runs import make_private_folder
-from meshwit.workspace.paths import display_path, join_inside, remove_tree, status_of
+from meshwit.workspace.paths import display_path, fold_name, join_inside, remove_tree, status_of
 
 IDLE_S: Final = 10.0
 """An unused copy is deleted after this time."""
@@ -351,9 +351,12 @@ class Workspace:
                 try:
                     self._place(path, wanted[path])
                 except FileExistsError:  # a command may name a file under another spelling than the folder lists
-                    twins = (other for other in self._placed if other.lower() == path.lower())
-                    if not any(wanted.get(other) == wanted[path] for other in twins):
+                    twins = [other for other in self._placed if _fold(other) == _fold(path)]
+                    if not twins:
                         raise
+                    if not any(wanted.get(other) == wanted[path] for other in twins):
+                        names = f"{display_path(twins[0])} and {display_path(path)}"
+                        raise FileExistsError(f"the disk of this device takes {names} for one file") from None
 
     def _place(self, path: bytes, wanted: PathEntry) -> None:
         file, entry, is_guard, digest = join_inside(self.folder, path), wanted, False, b""
@@ -550,6 +553,10 @@ def _is_listed(file: Path) -> bool:
         return file.name in os.listdir(file.parent)
     except OSError:
         return False
+
+
+def _fold(path: bytes) -> str:
+    return fold_name(os.fsdecode(path))
 
 
 def _parent(path: bytes) -> bytes:
