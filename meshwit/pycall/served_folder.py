@@ -23,7 +23,7 @@ from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
 from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.workspace.folder_listing import Audience
-from meshwit.workspace.listed_names import ListedNames
+from meshwit.workspace.listed_names import LISTED_FILES_MAX, ListedNames
 from meshwit.workspace.path_kinds import PathKinds
 from meshwit.workspace.paths import check_inside, display_path, join_inside
 
@@ -34,7 +34,6 @@ SENT_BYTES_MAX: Final = 2 * 10**9
 """The size limit of one access. A call that needs more runs where the data is."""
 LISTED_BYTES_MAX: Final = 256 * 10**6
 """The size limit of the files in a folder that a call lists, which it may never read."""
-LISTED_FILES_MAX: Final = 20_000
 _PLAIN_PATTERNS: Final = bytes.maketrans(b"*?", b"__")
 """Windows allows these characters in no name, but native libraries take paths that are patterns."""
 
@@ -172,16 +171,18 @@ class ServedFolder:
         if len(entries) > LISTED_FILES_MAX or sum(e.size for e in entries.values() if not e.is_file) > limit:
             raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
         program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
-        orders = {} if self._stand_in else {os.fsencode(path): self._list_in_order(path, entries) for path in listed}
+        orders = {os.fsencode(path): self._list_in_order(path, entries) for path in listed}
         append_only = list(map(os.fsencode, needs.append_only))
         return FolderAnswer(entries, program=program, append_only=append_only, orders=orders)
 
     def _list_in_order(self, folder: str, entries: Entries) -> list[bytes]:
         prefix = b"" if folder == "." else os.fsencode(folder) + b"/"
         try:
-            return [name for name in os.listdir(os.fsencode(self._folder / folder)) if prefix + name in entries]
+            sent = self._stand_in.list_in_order(os.fsencode(folder)) if self._stand_in else None
+            names = os.listdir(os.fsencode(self._folder / folder)) if sent is None else sent
         except OSError:
             return []
+        return [name for name in names if prefix + name in entries]
 
     def _spell(self, query: Spell) -> FolderAnswer:
         self._names = self._names or ListedNames(self._folder, query.system_name, imitates=bool(self._stand_in))

@@ -12,6 +12,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+LISTED_FILES_MAX: Final = 20_000
+"""The most files that one access of a remote call gets, such as the listing of a folder."""
 _LISTING_SHARE: Final = 0.05
 """The share of its time that a stand-in may spend on listing a folder again, in search of a missing name."""
 

@@ -33,6 +33,7 @@ from meshwit.workspace.entries import (
     stored_content,
 )
 from meshwit.workspace.folder_listing import Audience, FolderListing, is_internal_name
+from meshwit.workspace.listed_names import LISTED_FILES_MAX
 from meshwit.workspace.paths import CACHE_FOLDER, display_path, parents
 
 NAMED_BYTES_MAX: Final = 20 * 10**9
@@ -76,6 +77,7 @@ class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):
         has_unknown_outputs: there are further such outputs.
         protects_edits: results of scripts that the user has edited are omitted, since only this device knows them.
         programs: those that its command names, which a first run may reach only late.
+        orders: the names in its folders, as the submitter's disk lists them. The top folder is `.`.
     """
 
     folder: bytes
@@ -88,6 +90,7 @@ class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):
     has_unknown_outputs: bool = False
     protects_edits: bool = False
     programs: list[str] = []
+    orders: dict[bytes, list[bytes]] = {}
 
 
 def store_manifest(manifest: msgspec.Struct, store: BlobSource) -> StoredContent:
@@ -167,6 +170,7 @@ class ManifestSurvey:
     def __init__(self, earlier: FolderManifest, store: BlobSource, private: Iterable[Path], room: int) -> None:
         self.left_out: dict[bytes, int] = {}
         self._unread: set[bytes] = set()
+        self._orders: dict[bytes, list[bytes]] = {}
         self._earlier, self._store, self._room = earlier, store, room
         self._folder = Path(os.fsdecode(earlier.folder))
         self._private = {Path(os.path.realpath(folder)) for folder in private}
@@ -199,7 +203,7 @@ class ManifestSurvey:
                 if entries[path].kind is EntryKind.OMITTED and not is_other:
                     self._unread.add(path)
             on_progress(done := done + status.st_size, total)
-        return msgspec.structs.replace(self._earlier, entries=dict(sorted(entries.items())))
+        return msgspec.structs.replace(self._earlier, entries=dict(sorted(entries.items())), orders=self._orders)
 
     def describe_unsent(self) -> str:
         """Say which of the files that the job names `take` has left out; empty if it has left out none."""
@@ -236,6 +240,8 @@ class ManifestSurvey:
         room = {True: NAMED_ENTRIES_MAX, False: OTHER_ENTRIES_MAX}
         while waiting:
             prefix, children, is_in_named = waiting.popleft()
+            if 1 < len(children) <= LISTED_FILES_MAX:
+                self._orders[prefix[:-1] or b"."] = [name for name, _ in children]
             for name, status in children:
                 path = prefix + name
                 is_named, may_send = is_in_named or path in self._named, self._may_send(path, status)

@@ -33,6 +33,7 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
         unsent: by the paths that changes have.
         arch, profile, read_only: see `SoftwareManifest`; empty if there is none.
         has_own_software: that has files of the caller which no system package provides.
+        orders: see `FolderManifest`. Every step reads this description, but few need to decode them.
     """
 
     root: bytes
@@ -43,6 +44,7 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
     profile: bytes = b""
     read_only: set[bytes] = set()
     has_own_software: bool = False
+    orders: msgspec.Raw = msgspec.Raw(b"\x80")
 
     @cached_property
     def folder(self) -> Path:
@@ -85,6 +87,14 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
             raise UnsentPathError(path)
         return listed
 
+    def list_in_order(self, folder: bytes) -> list[bytes]:
+        """The names that a folder had when it was sent, in the order of the submitter's disk."""
+        return self._orders.get(folder, [])
+
+    @cached_property
+    def _orders(self) -> dict[bytes, list[bytes]]:
+        return msgspec.msgpack.decode(self.orders, type=dict[bytes, list[bytes]])
+
     def shorten(self, file: bytes) -> bytes:
         """A path on this device, in the form that changes have."""
         path = file.replace(os.sep.encode(), b"/").removeprefix(self.root.replace(os.sep.encode(), b"/"))
@@ -120,7 +130,8 @@ def lay_out(state: FolderState, place: Path, store: BlobSource, *, with_software
             folders.append((file, entry.modified_ns))
     for file, modified_ns in folders:
         os.utime(file, ns=(modified_ns, modified_ns))
-    stand_in = StandIn(os.fsencode(root), caller_folder, unsent, state.manifest.traits)
+    orders = msgspec.Raw(msgspec.msgpack.encode(state.manifest.orders))
+    stand_in = StandIn(os.fsencode(root), caller_folder, unsent, state.manifest.traits, orders=orders)
     if software is not None:
         stand_in = replace(stand_in, arch=software.arch, profile=software.profile, read_only=state.read_only)
         files = (path for path, found in state.paths.items() if found.entry.kind is EntryKind.FILE)
