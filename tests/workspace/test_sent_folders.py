@@ -206,3 +206,26 @@ def test_input_that_could_not_be_read_is_reported(job, disturb, named, is_missed
     manifest = survey.take(lambda done, _: disturb(job.home / "in/b") if done == 1 else None)
     assert manifest.entries[b"in/b"].kind is EntryKind.OMITTED
     assert ("in/b" in survey.describe_unsent()) == is_missed
+
+
+def created(name, text, modified_ns=1_700_000_000_123_456_789):
+    return ChangeSet(changes={name: PathEntry(EntryKind.FILE, text, 0o644, len(text), modified_ns)})
+
+
+@pytest.mark.parametrize("name", ["12.out", "new/12.out"])
+def test_a_delivery_keeps_an_empty_file_that_the_user_has_made(job, name):
+    job.send()
+    job.deliver([first := created(b"11.out", b"first")])
+    write(job.home / name, b"")
+    job.deliver([first, created(name.encode(), b"result")])
+    files = read_all(job.home)
+    assert files.pop(name) == b"" and sorted(files.values()) == [b"first", b"result"]
+
+
+@pytest.mark.parametrize("stored_ns", [1_700_000_000_123_456_789, 1_700_000_000_123_456_700], ids=["ext4", "NTFS"])
+def test_a_delivery_replaces_what_a_power_cut_has_left_of_its_own_file(job, stored_ns):
+    job.send()
+    write(job.home / "12.out", b"")
+    os.utime(job.home / "12.out", ns=(stored_ns, stored_ns))
+    job.deliver([created(b"12.out", b"result")])
+    assert read_all(job.home) == {"12.out": b"result"}

@@ -40,6 +40,7 @@ from meshwit.workspace.path_kinds import is_setting
 from meshwit.workspace.paths import display_path, have_same_start, is_bytecode, listed_spelling, parents, status_of
 
 _EXPORT_BATCH: Final = 256
+_NTFS_TICK_NS: Final = 100
 
 
 class FolderArrival:
@@ -186,8 +187,10 @@ class FolderArrival:
             or self.state.find(path).entry.kind is not EntryKind.ABSENT
         ):
             return False
-        # A delivered file gets exactly the time of its change. If that never reached the disk, the file is empty.
-        return stat.S_ISREG(status.st_mode) and (status.st_mtime_ns == change.modified_ns or not status.st_size)
+        # A delivered file gets the time of its change before it gets its name, and a disk keeps that order even if it
+        # loses the content. Being empty proves nothing, since the user's `touch` makes such a file too.
+        stored_ns = change.modified_ns, change.modified_ns - change.modified_ns % _NTFS_TICK_NS
+        return stat.S_ISREG(status.st_mode) and status.st_mtime_ns in stored_ns
 
     def _is_from_job(self, path: bytes) -> bool:
         """Return whether the job, rather than the user, has written the present version of a file."""
