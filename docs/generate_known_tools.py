@@ -55,6 +55,17 @@ Some entries apply only with certain options. `rm -f (-r)` means `rm` with the o
 other. `ffmpeg !-ts_from_file` means `ffmpeg` without that option. A tool is also recognized with a target or a version
 in its name, as in `x86_64-linux-gnu-gcc-12`, and under a name such as `gnucp`.
 """,
+    known_tools.UNLIKE_WITHOUT_GNU: """\
+## Tools that differ between systems
+
+A command that uses one of these tools [stays on systems](programs.md#several-systems) where the tool behaves as it does
+on yours.
+""",
+    known_tools.OBSERVABLE_PACKAGES: """\
+## Native code
+
+Without a file view, these rows decide whether a [named map](named-maps.md) can tell which files a call has read.
+""",
 }
 """The heading and introduction of each section, by its first row."""
 

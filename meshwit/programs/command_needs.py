@@ -14,7 +14,7 @@ from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit.programs.shell_syntax import UNKNOWN, ShellScanner, Word
+from meshwit.programs.shell_syntax import UNKNOWN, ShellScanner, Word, split_calls
 
 SCRIPT_BYTES_MAX: Final = 64 * 1024
 COMPUTED: Final = "..."
@@ -31,6 +31,11 @@ _BUILT_IN: Final = re.compile(
     r"pushd|pwd|read|set|shopt|source|test|trap|true|type|ulimit|umask|unset|wait"
 )
 _DIRECTORIES_MAX: Final = 8
+
+
+def is_built_in(name: str) -> bool:
+    """Whether the shell provides a command itself."""
+    return _BUILT_IN.fullmatch(name) is not None
 
 
 def function_variable(name: str) -> str:
@@ -51,6 +56,7 @@ class CommandNeeds:
         program: its first word, unless the shell provides that itself.
         operands: the paths that it names other than as the target of `>` or `>>`.
         programs: all words that it runs by name.
+        calls: its programs, each followed by its arguments.
         outside_paths: all paths and patterns that it names outside the folder, or in their absolute form.
         spelled_outside: the same, but with `COMPUTED` instead of a wildcard for an end that the command computes.
         sources: its own, and those of its functions and scripts.
@@ -64,10 +70,11 @@ class CommandNeeds:
         values: Sequence[str] = (),
         local_paths: Sequence[bytes] = (),
         top_names: Container[bytes] | None = None,
+        separator: str = os.sep,
     ) -> None:
-        """`top_names` are those of the caller's root folder, if that is on another device."""
-        self._top_names = top_names
-        self._local = tuple(os.fsdecode(path).replace(os.sep, "/") + "/" for path in local_paths)
+        """If the caller is another device, `top_names` are those of its root folder, and `separator` is its own."""
+        self._top_names, self._separator = top_names, separator
+        self._local = tuple(os.fsdecode(path).replace(separator, "/") + "/" for path in local_paths)
         self.names_device = False
         self.paths: dict[str, None] = {}
         self.patterns: dict[str, None] = {}
@@ -75,6 +82,7 @@ class CommandNeeds:
         self.rewritten: dict[str, None] = {}
         self.operands: set[str] = set()
         self.programs: dict[str, None] = {}
+        self.calls: list[list[str]] = []
         self.outside = ""
         self.outside_paths: set[str] = set()
         self.spelled_outside: set[str] = set()
@@ -86,7 +94,7 @@ class CommandNeeds:
         first = next((each.text for each in self._read(command) if each.is_program), "")
         is_function = function_variable(first) in environment or re.search(r"\(\s*\)\s*[{(]", command)
         is_name = re.fullmatch(r"[A-Za-z0-9][\w.+-]*", first, re.ASCII)
-        self.program = first if is_name and not is_function and not _BUILT_IN.fullmatch(first) else ""
+        self.program = first if is_name and not is_function and not is_built_in(first) else ""
 
     def _read(self, code: str) -> list[Word]:
         used = {
@@ -95,6 +103,7 @@ class CommandNeeds:
         self.variables |= used
         self.sources.append(code)
         words = ShellScanner(used | self._arguments | {"PWD": str(self._folder)}).feed(code).words()
+        self.calls += split_calls(words)
         for before, word in zip([Word(), *words], words, strict=False):
             self._take(word)
             if before.is_program and before.text in ("cd", "pushd") and len(self._directories) < _DIRECTORIES_MAX:
@@ -142,7 +151,7 @@ class CommandNeeds:
 
     def _resolve(self, text: str) -> list[str]:
         """The paths in the folder that a string may mean. Notes one that is outside."""
-        known = text.partition(UNKNOWN)[0].replace(os.sep, "/")
+        known = text.partition(UNKNOWN)[0].replace(self._separator, "/")
         if not known or _ON_EVERY_DEVICE.fullmatch(text):
             return []
         if self._local and f"{os.path.expanduser(known)}/".startswith(self._local):

@@ -13,6 +13,7 @@ from meshwit.blob import BlobSource
 from meshwit.files.received_files import UnsentPathError
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import RunReply
+from meshwit.programs.portability.differing_tools import CallerSystem
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions
 from meshwit.workspace.ahead.manifest import CallerTraits
 from meshwit.workspace.ahead.relocation import move_changes, move_observations
@@ -32,6 +33,8 @@ class AwayFolder(CallerFolder):
         super().__init__(stand_in.folder, store, environment, Audience.OWNER)
         self._stand_in, self._unsent = stand_in, stand_in.unsent
         self.has_cache = False
+        programs = {name.removesuffix(b".exe") for name in stand_in.traits.caller_programs.split(b"/")}
+        self.system = CallerSystem(stand_in.traits.system, lambda name: os.fsencode(name) in programs)
 
     @cached_property
     def traits(self) -> CallerTraits:
@@ -54,7 +57,13 @@ class AwayFolder(CallerFolder):
 
     def _find_needs(self, command: str, values: Sequence[str], options: CommandOptions) -> CommandNeeds:
         needs = CommandNeeds(
-            command, self.folder, self._environment, values, options.local_paths, top_names=self.traits.top_names
+            command,
+            self.folder,
+            self._environment,
+            values,
+            options.local_paths,
+            top_names=self.traits.top_names,
+            separator="\\" if self.system.name == "windows" else "/",
         )
         if options.live:
             raise UnsentPathError(f"the live path {options.live[0]}")

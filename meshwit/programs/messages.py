@@ -87,6 +87,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         pipes_stdin: `stdin` is a pipe. A file would start again when it is opened as `/dev/stdin`.
         takes_transient: a view may return its files as `transient_contents`.
         live: its view sends these while it runs.
+        system: the caller's value of `os`.
+        like_systems: only these may run it, since its tools differ on others; empty for all.
     """
 
     command: bytes
@@ -128,6 +130,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     pipes_stdin: bool = False
     takes_transient: bool = False
     live: LivePaths | None = None
+    system: str = ""
+    like_systems: tuple[str, ...] = ()
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -149,6 +153,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
         stalled_s: the part of `seconds` in which its view waited for files.
         moved_bytes: of the files that its view has fetched from the caller's device, or returns to it.
+        system: its device's value of `os`.
     """
 
     exit_code: int = 0
@@ -177,6 +182,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     stalled_s: float = 0.0
     moved_bytes: int = 0
     parts: BundledParts = {}
+    system: str = ""
 
     @property
     def status(self) -> int:

@@ -9,12 +9,12 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 from meshwit.programs.error_messages import build_pattern
+from meshwit.programs.portability.git_tools import find_program, with_git_tools
 from meshwit.programs.shell_syntax import quote
 from meshwit.workspace.paths import display_path, remove_tree
 
@@ -27,7 +27,7 @@ _STUBS_MAX: Final = 20_000
 def list_programs(search_path: str | None) -> set[bytes]:
     """The names in the folders of a PATH."""
     names: set[bytes] = set()
-    for folder in (search_path or os.defpath).split(os.pathsep):
+    for folder in with_git_tools({"PATH": search_path or os.defpath})["PATH"].split(os.pathsep):
         with contextlib.suppress(OSError):
             names.update(os.listdir(os.fsencode(folder)) if os.path.isabs(folder) else ())
     return names
@@ -35,7 +35,7 @@ def list_programs(search_path: str | None) -> set[bytes]:
 
 def select_installed(names: Iterable[str], search_path: str | None) -> list[str]:
     """Return the programs among these that this device has."""
-    return [name for name in names if _NAME.fullmatch(os.fsencode(name)) and shutil.which(name, path=search_path)]
+    return [name for name in names if _NAME.fullmatch(os.fsencode(name)) and find_program(name, search_path)]
 
 
 def find_reported(stderr: bytes, search_path: str | None) -> list[str]:

@@ -16,7 +16,9 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from meshwit.programs.attached_streams import AttachedStreams
+from meshwit.programs.command_needs import is_built_in
 from meshwit.programs.orphaned_processes import await_idle, name_unfinished, select_living
+from meshwit.programs.portability.git_tools import find_program
 from meshwit.programs.shell_syntax import ShellScanner
 from meshwit.system import SYSTEM
 from meshwit.system.standard_streams import default_signal_options
@@ -61,7 +63,7 @@ class Spawner(Protocol):
 
 @lru_cache(8)
 def _shell(search_path: str | None) -> str | None:
-    return next(filter(None, (shutil.which(name, path=search_path) for name in SYSTEM.posix_shells)), None)
+    return next(filter(None, (find_program(name, search_path) for name in SYSTEM.posix_shells)), None)
 
 
 def shell_arguments(command: str, search_path: str | None) -> list[str]:
@@ -71,8 +73,11 @@ def shell_arguments(command: str, search_path: str | None) -> list[str]:
     scanner = ShellScanner().feed(command)
     words = [each.text for each in scanner.words()]
     program = words and shutil.which(words[0], path=search_path)
+    if words and not (program or scanner.has_operators or is_built_in(words[0]) or "=" in words[0]):
+        raise FileNotFoundError(f"{words[0]} is not installed, or not on the PATH")
     if scanner.has_operators or not program or program.lower().endswith((".bat", ".cmd")):  # cmd.exe parses arguments
-        raise FileNotFoundError("the command needs a POSIX shell, and `sh` is not on the PATH")
+        remedy = ": install Git for Windows" if SYSTEM.name == "windows" else ""
+        raise FileNotFoundError(f"the command needs a POSIX shell, and there is no `sh`{remedy}")
     return [program, *words[1:]]
 
 

@@ -23,6 +23,7 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
         jobs: runs at a time; 0 for all slots.
         view: None if the runs use copies.
         is_unrestricted: see `CallerFolder`.
+        system: the caller's value of `os`.
     """
 
     text: bytes
@@ -40,12 +41,14 @@ class CommandPlan(msgspec.Struct, frozen=True, dict=True):
     is_unrestricted: bool
     cache: bool = False
     cache_by: str = ""
+    system: str = ""
 
     @cached_property
     def template(self) -> Template:
         """Makes the command of a run."""
         names = list(map(os.fsdecode, self.names))
-        return Template(os.fsdecode(self.text), names, os.fsdecode(self.marker), repeats_words=self.repeats_words)
+        text, marker = os.fsdecode(self.text), os.fsdecode(self.marker)
+        return Template(text, names, marker, repeats_words=self.repeats_words, system=self.system)
 
     @property
     def options(self) -> CommandOptions:

@@ -16,13 +16,14 @@ from meshwit.programs.locales import (
     check_locale,
 )
 from meshwit.programs.messages import RunRequest
+from meshwit.programs.portability.differing_tools import find_windows_namesake
+from meshwit.programs.portability.git_tools import with_git_tools
 from meshwit.programs.process import shell_arguments
-from meshwit.programs.shell_syntax import ShellScanner
+from meshwit.programs.shell_syntax import ShellScanner, split_calls
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.availability import ViewAccess
 
 PROBE_VALID_S: Final = 30
-_OF_SYSTEM32: Final = frozenset({"convert", "expand", "fc", "find", "more", "ping", "sort", "timeout", "tree"})
 
 
 class RunHost(NamedTuple):
@@ -44,10 +45,9 @@ class RunHost(NamedTuple):
     is_own: bool = True
     view_access: ViewAccess | None = None
 
-    @property
-    def has_windows_caller(self) -> bool:
-        """Whether the caller's variables are those of Windows."""
-        return self.variables.get("OS") == "Windows_NT"
+    def has_windows_caller(self, request: RunRequest) -> bool:
+        """Whether a request comes from Windows. Earlier releases show that only by their variables."""
+        return (self.is_own and request.system == "windows") or self.variables.get("OS") == "Windows_NT"
 
 
 def check_device(request: RunRequest, host: RunHost, search_path: str | None) -> None:
@@ -58,10 +58,12 @@ def check_device(request: RunRequest, host: RunHost, search_path: str | None) ->
         for name in request.programs:
             if not shutil.which(name, path=search_path):
                 raise FileNotFoundError(f"{name} is not installed")
-        if host.has_windows_caller and SYSTEM.name != "windows":
+        if host.has_windows_caller(request) and SYSTEM.name != "windows":
             words = ShellScanner().feed(os.fsdecode(request.command)).words()
-            if name := next((word.text for word in words if word.is_program and word.text in _OF_SYSTEM32), ""):
+            if name := find_windows_namesake(split_calls(words)):
                 raise FileNotFoundError(f"Windows has another program called {name}")
+        if request.like_systems and SYSTEM.name not in request.like_systems:
+            raise ValueError(f"the command's tools behave differently on {SYSTEM.title}")
         if len(request.command) > SYSTEM.command_bytes_max:
             raise ValueError(f"the command is longer than {SYSTEM.command_bytes_max:,} bytes")
         check_locale(request)
@@ -76,6 +78,6 @@ def probe_output(command: str, search_path: str | None) -> bytes:
 
 @lru_cache(64)
 def _probe(command: str, search_path: str | None, _period: int) -> bytes:
-    environment = {**os.environ, "LC_ALL": "C", "PATH": search_path or os.defpath}
+    environment = with_git_tools({**os.environ, "LC_ALL": "C", "PATH": search_path or os.defpath})
     arguments = shell_arguments(command, search_path)
     return subprocess.run(arguments, env=environment, input=b"", capture_output=True).stdout

@@ -8,7 +8,7 @@ import posixpath
 import secrets
 import threading
 from collections.abc import Iterable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -21,6 +21,8 @@ from meshwit.model.job_variables import folder_variables
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
+from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerSystem, LikeSystems
+from meshwit.programs.portability.git_tools import find_program
 from meshwit.programs.run_variables import SentVariables
 from meshwit.programs.snaps import select_snaps
 from meshwit.system import SYSTEM
@@ -88,6 +90,7 @@ class PreparedRun(NamedTuple):
         sources: see `CommandNeeds`; only for the cache.
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
         title: names it in `meshwit explain`.
+        like: the systems that may run it.
     """
 
     packed: Packed
@@ -110,6 +113,7 @@ class PreparedRun(NamedTuple):
     requested_variables: Sequence[str] = ()
     named: Sequence[bytes] = ()
     sources: Sequence[str] = ()
+    like: LikeSystems = ANY_SYSTEM
 
     @property
     def is_private(self) -> bool:
@@ -151,6 +155,7 @@ class CallerFolder:
         self.takes_transient = False
         self.requirements: Sequence[str] = ()
         self.search_path = environment.get("PATH")
+        self.system = CallerSystem(SYSTEM.name, partial(find_program, search_path=self.search_path))
         self._environment, self.is_unrestricted = environment, False
         self._variables = SentVariables(environment)
         self._umask = SYSTEM.umask()
@@ -228,6 +233,7 @@ class CallerFolder:
         traces_inputs = options.cache and self.has_cache and has_view and not (options.local_paths or options.live)
         variables = {**(_SET_BY_SHELL if traces_inputs else {}), **self._variables.select(needs, options.variables)}
         live = resolve_live_paths(options.live, self.folder)
+        like = ANY_SYSTEM if is_pinned else self.system.find_like(needs.calls)
         request = RunRequest(
             command=os.fsencode(command),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -255,6 +261,8 @@ class CallerFolder:
             traces_inputs=traces_inputs,
             takes_transient=self.takes_transient and not options.cache,
             live=LivePaths(live, self.job, self.title) if live else None,
+            system=self.system.name,
+            like_systems=like.names,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -277,6 +285,7 @@ class CallerFolder:
             requested_variables=options.variables,
             named=self._list_named(needs),
             sources=needs.sources if options.cache else (),
+            like=like,
         )
 
     @cached_property
@@ -305,6 +314,7 @@ class CallerFolder:
             caller_programs=b"/".join(sorted(list_programs(self.search_path))),
             folder_variables={os.fsencode(name): list(map(os.fsencode, entries)) for name, entries in found.items()},
             top_names=top_names,
+            system=SYSTEM.name,
         )
 
     def _find_needs(self, command: str, values: Sequence[str], options: CommandOptions) -> CommandNeeds:

@@ -16,6 +16,7 @@ from meshwit.programs.locales import (
     find_neutral_locale,
 )
 from meshwit.programs.messages import RunRequest
+from meshwit.programs.portability.git_tools import with_git_tools
 from meshwit.programs.run_host import RunHost
 from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.view_variables import select_own
@@ -63,14 +64,15 @@ def adapt_variables(request: RunRequest, host: RunHost) -> RunVariables:
     if not host.is_home:
         without_locale = {name: value for name, value in own.items() if not LOCALE_VARIABLE.fullmatch(name)}
         variables, dropped = adopt_variables(without_locale, host.variables)
-        if not host.has_windows_caller and "PATH" in variables:
+        if not host.has_windows_caller(request) and "PATH" in variables:
             variables["PATH"] = SYSTEM.portable_search_path(variables["PATH"])
     elif host.variables:
         variables = {name: value for name, value in own.items() if _THREAD_LIMIT.fullmatch(name)} | dict(host.variables)
     else:
         variables = dict(own)
     explicit = {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
-    variables |= explicit
+    # A user of Git's own shell means its `sort` and `find`, and not those of Windows.
+    variables = with_git_tools(variables | explicit, come_first="MSYSTEM" in host.variables)
     variables.pop("PWD", None)
     variables[IN_RUN_VARIABLE] = "1"
     variables |= {name: value for name, value in own.items() if _ASSIGNED.fullmatch(name)}

@@ -19,6 +19,7 @@ from meshwit.programs.input_pipe import InputPipe
 from meshwit.programs.messages import RunReply, RunRequest
 from meshwit.programs.process import Spawner, run_process, shell_arguments
 from meshwit.programs.run_host import RunHost
+from meshwit.system import SYSTEM
 from meshwit.workspace.copies.copy_changes import replace_root
 from meshwit.workspace.entries import ContentPacker, open_content
 
@@ -105,6 +106,7 @@ class RunningProgram:
             started=started,
             seconds=time.monotonic() - began,
             device=host.name,
+            system=SYSTEM.name,
             left_processes=ended.left_processes,
             was_group_killed=ended.was_group_killed,
             timed_out=ended.timed_out,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import glob
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -57,6 +57,17 @@ def quote(value: str) -> str:
     if _PLAIN.fullmatch(value):
         return value
     return "".join(f'"{part}"' if "'" in part else f"'{part}'" for part in re.findall("'+|[^']+", value)) or "''"
+
+
+def split_calls(words: Iterable[Word]) -> list[list[str]]:
+    """Group the words of a command into calls: each program, followed by its arguments."""
+    calls: list[list[str]] = []
+    for word in words:
+        if word.is_program:
+            calls.append([word.text])
+        elif calls and not word.after:
+            calls[-1].append(word.text)
+    return calls
 
 
 class ShellScanner:

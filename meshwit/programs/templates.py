@@ -2,27 +2,14 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from meshwit.lazy import lazy_module
+from meshwit.programs.portability.path_parts import take_part
 from meshwit.programs.shell_syntax import ShellScanner
-
-
-def _without_extension(value: str) -> str:
-    return re.sub(r"\.[^/.]*\Z", "", value)
-
-
-_MODIFIERS: Final[dict[str, Callable[[str], str]]] = {
-    "": str,
-    ".": _without_extension,
-    "/": posixpath.basename,
-    "//": lambda value: posixpath.dirname(value.rstrip("/") or value) or ".",
-    "/.": lambda value: _without_extension(posixpath.basename(value)),
-}
-
+from meshwit.system import SYSTEM
 
 PERL_EXPRESSION: Final = r"\{=(?s:.*?)=\}"
 _NAME: Final = re.compile(r"(?<!\$)\{([^\W\d]\w*)(?:\.|/|//|/\.)?\}")
@@ -89,10 +76,10 @@ _COUNTERS: Final = {
 }
 
 
-def _value_field(position: int, modifier: str) -> ComputedField:
+def _value_field(position: int, modifier: str, system: str) -> ComputedField:
     return ComputedField(
         position,
-        lambda value, _: Replacement(_MODIFIERS[modifier](value)),
+        lambda value, _: Replacement(take_part(modifier, value, system) if modifier else value),
         may_be_command=position in (0, 1) and not modifier,
         needs_value=True,
     )
@@ -111,6 +98,7 @@ class Template:
         names: the names of the values, by position.
         marker: stands for all values, in place of `{}`.
         repeats_words: a word with `{}` is repeated for each value: `-i{}` becomes `-ia -ib`.
+        system: the caller's value of `os`, by whose rules values are split as paths.
 
     Attributes:
         literals: the text between the replacement strings.
@@ -129,12 +117,13 @@ class Template:
         *,
         repeats_words: bool = False,
         syntax: FieldSyntax | None = None,
+        system: str = SYSTEM.name,
     ) -> None:
         if syntax is None and (found := re.search(PERL_EXPRESSION, text)):
             raise ValueError(f"Perl expressions are supported only on the command line: {found[0]}")
         further = syntax.pattern if syntax else "(?!)"
         self._repeats_words = repeats_words
-        self._names, self._marker, self._syntax = names, marker, syntax
+        self._names, self._marker, self._syntax, self._system = names, marker, syntax, system
         positions = {name: place for place, name in enumerate(names, 1) if name}
         positions |= _other_spellings(text, positions)
         written_names = _NAME.findall(re.sub(further, " ", text))
@@ -149,7 +138,8 @@ class Template:
             if syntax and computed:
                 word.append(syntax.parse(computed, positions))
             elif not literal:
-                word.append(_COUNTERS.get(counter) or _value_field(positions.get(key) or int(key or 0), modifier))
+                position = positions.get(key) or int(key or 0)
+                word.append(_COUNTERS.get(counter) or _value_field(position, modifier, system))
             elif literal.isspace() and repeats_words:
                 self._words += [[literal], []]
             elif word and isinstance(word[-1], str):
@@ -165,7 +155,7 @@ class Template:
 
     def with_text(self, text: str) -> Template:
         """Return a template for another text, with the same replacement strings. Raises ValueError."""
-        return Template(text, self._names, self._marker, syntax=self._syntax)
+        return Template(text, self._names, self._marker, syntax=self._syntax, system=self._system)
 
     def text(self, inputs: Inputs) -> str:
         """Insert the values as they are."""

@@ -58,6 +58,10 @@ HARDWARE_SERVICES: Final = KnownPaths(
     "The device's own: the sockets and pipes of drivers.",
     "/run/udev, /run/nvidia-fabricmanager, /run/nvidia-persistenced, /tmp/nvidia-mps",
 )
+SERVICE_MOUNTS: Final = KnownPaths(
+    "Mounts of the system's services. A command and its peer need not see the same there.",
+    "/run/netns, /run/snapd, /run/credentials, /run/docker",
+)
 DRIVER_FILES: Final = KnownPaths(
     "The device's own: the files of drivers.",
     """/usr/lib/wsl, /run/nvidia*, /etc/OpenCL/vendors, /etc/vulkan/icd.d/nvidia*, /usr/share/vulkan/icd.d/nvidia*,
@@ -162,6 +166,26 @@ DEVICE_REPORTERS: Final = KnownTools(
     "df, free, hostname, lscpu, nvidia-smi, ps, uptime",
 )
 UNSEEN_EXAMINERS: Final = KnownTools("Tools whose requests bypass a view. Their runs are not cached.", "stat --c* (*)")
+
+# --- tools that differ between systems -------------------------------------------------------------------------------
+
+UNLIKE_WITHOUT_GNU: Final = KnownTools(
+    "Tools whose output or options on macOS (BSD) and Android (toybox) differ from those of GNU.",
+    """awk, base64, cksum, date, du, find, fmt, ls, md5sum, od, readlink, realpath, sed, seq, sort, split, stat, tar,
+    wc, xargs, cp -*[rRa]* (*), grep -*[Prz]* (*), uniq -*c* (*)""",
+)
+UNLIKE_ON_WINDOWS: Final = KnownTools(
+    "Tools of Git for Windows that differ from those on Linux, in line ends, marks or the details of files.",
+    "awk, gawk, sed, grep, egrep, fgrep, b2sum, md5sum, sha[1-5]*sum, du, find, ls, stat, tar, readlink, realpath",
+)
+WINDOWS_NAMESAKES: Final = KnownTools(
+    "Programs of Windows itself, which share only their names with those of other systems.",
+    "convert, expand, fc, find, more, ping, sort, timeout, tree",
+)
+LAUNCHERS: Final = KnownTools(
+    "Tools that start a program among their arguments, which then counts too.",
+    "command, env, find, flock, nice, nohup, stdbuf, sudo, time, timeout, xargs",
+)
 
 # --- native code in named maps ---------------------------------------------------------------------------------------
 

@@ -200,8 +200,9 @@ class Windows(OperatingSystem):
 
 
 def _matches(pattern: str) -> list[str]:
-    """Brackets are ordinary characters, as in the commands of Windows."""
-    return sorted(glob.glob(pattern.replace("[", "[[]"), recursive=True)) if {"*", "?"} & set(pattern) else []
+    """Brackets are ordinary characters, as in the commands of Windows. The order is that in which NTFS lists names."""
+    found = glob.glob(pattern.replace("[", "[[]"), recursive=True) if {"*", "?"} & set(pattern) else []
+    return sorted(found, key=lambda path: PureWindowsPath(path.upper()).parts)
 
 
 def _read_key(timeout_s: float) -> str:

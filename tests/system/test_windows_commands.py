@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import shutil
 import subprocess
 import sys
+from pathlib import Path, PureWindowsPath
 
 import pytest
 
 from meshwit.client.each.expansion.windows_paths import keep_backslashes
 from meshwit.client.each.inputs import spread_records
 from meshwit.files.blob_store import BlobStore
+from meshwit.plugins.programs.script_runs import ScriptRun
 from meshwit.programs.messages import RunRequest
+from meshwit.programs.portability.differing_tools import CallerSystem
 from meshwit.programs.process import run_process, shell_arguments
+from meshwit.programs.recorded_commands import CommandPlan
 from meshwit.programs.run_host import RunHost, check_device
+from meshwit.programs.run_preparation import CallerFolder
 from meshwit.programs.run_variables import adapt_variables
+from meshwit.programs.templates import Inputs
 from meshwit.system import SYSTEM
 from meshwit.system.windows import Windows
 from meshwit.workspace.copies.snapshots import FolderSnapshot, is_current
@@ -53,6 +60,45 @@ def test_patterns_are_expanded_unless_a_shell_has_done_so(tmp_path, monkeypatch)
     assert Windows().expand_patterns(words) == ["a1.dat", "a[1].dat", "b.dat", "a[1].dat", "*.none"]
     monkeypatch.setenv("MSYSTEM", "MINGW64")
     assert Windows().expand_patterns(words) == words
+
+
+@pytest.mark.parametrize(
+    ("pattern", "listed"),
+    [("*.dat", ["a.dat", "B.dat", "c.dat", "_d.dat"]), ("*/x", ["Sub/x", "sub-2/x", "Top/x"])],
+)
+def test_patterns_give_the_order_of_dir(pattern, listed, tmp_path, monkeypatch):
+    """NTFS keeps the names of each folder sorted by their upper case."""
+    for name in listed:
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("MSYSTEM", raising=False)
+    assert [path.replace(os.sep, "/") for path in Windows().expand_patterns([pattern])] == listed
+
+
+@pytest.mark.parametrize(
+    "value", [r"out\sub\a.txt", r"C:\new.d\a", r"C:\a.tar.gz", "C:/a.txt", "C:a.txt", r"\\nas\share\b\a.txt", "a.txt"]
+)
+def test_any_leader_splits_the_inputs_of_windows_as_its_paths(value):
+    plan = CommandPlan(b"{/}|{/.}|{//}|{.}", [], b"{}", False, [], [], None, (), 0, 1, "", None, True, system="windows")
+    *parts, folder, without_extension = plan.template.text(Inputs([value])).split("|")
+    path = PureWindowsPath(value)
+    assert parts == [path.name, path.stem] and PureWindowsPath(folder) == path.parent
+    assert without_extension == value.removesuffix(path.suffix)
+
+
+def test_a_backslash_from_another_system_separates_nothing():
+    plan = CommandPlan(b"{/} {//} {.}", [], b"{}", False, [], [], None, (), 0, 1, "", None, True, system="linux")
+    assert plan.template.text(Inputs([r"x/a.b\c"])) == r"a.b\c x x/a"
+
+
+def test_a_script_from_windows_names_its_files_for_any_device(tmp_path):
+    (tmp_path / "sub").mkdir()
+    (tmp_path / "sub" / "a.txt").touch()
+    folder = CallerFolder(tmp_path, BlobStore(tmp_path / "blobs"), {})
+    folder.system = CallerSystem("windows", shutil.which)
+    command, _, _ = ScriptRun("x {1} {2/.} {3}", [r"sub\a.txt", r"new\b.txt", r"\d+"]).expand(folder)
+    assert shlex.split(command) == ["x", "sub/a.txt", "b", r"\d+"]
 
 
 def test_filled_commands_fit_on_windows():
@@ -116,6 +162,46 @@ def test_only_inputs_are_expanded(tmp_path):
     environment["MESHWIT_HOME"] = str(tmp_path / "home")
     printed = subprocess.check_output([sys.executable, "-m", "meshwit", *words], cwd=tmp_path, env=environment)
     assert printed.decode().splitlines() == [f"C:/Tools/x.exe {name}.dat out/{name}.txt *.dat" for name in "ab"]
+
+
+def run_each(folder, search_path, *words):
+    environment = {name: value for name, value in os.environ.items() if name != "MSYSTEM"}
+    environment["MESHWIT_HOME"] = str(folder.parent / "home")
+    environment["PROGRAMFILES"] = environment["PROGRAMW6432"] = str(folder.parent)  # the second overrides the first
+    environment["PATH"] = os.pathsep.join([*map(str, search_path), sys.base_prefix, rf"{sys.base_prefix}\Library\bin"])
+    folder.mkdir()
+    command = [sys.executable, "-m", "meshwit", "each", *words]
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
+
+
+@only_windows
+def test_inputs_that_do_not_exist_yet_are_split_as_paths(tmp_path):
+    words = ["--dry-run", "--plus", "x", "{/}", "{//}", "{/..}", "{+/}", ":::", r"new\a.tar.gz"]
+    assert run_each(tmp_path / "work", [], *words).stdout == "x a.tar.gz new a new\n"
+
+
+@only_windows
+@pytest.mark.parametrize(("root", "beside"), [("Tools", "cmd"), ("Tools", "mingw64/bin"), ("Git", "")])
+def test_the_shell_of_git_is_found_although_it_is_not_on_the_path(root, beside, tmp_path):
+    """The stand-in has the layout of Git for Windows, but its `sh.exe` is a Python, so the command is Python code."""
+    tools = tmp_path / root / "usr" / "bin"
+    tools.mkdir(parents=True)
+    shutil.copy(Path(sys.base_prefix, "python.exe"), tools / "sh.exe")
+    (tools / "pyvenv.cfg").write_text(f"home = {sys.base_prefix}\n")
+    (tools / "sed.exe").touch()
+    if beside:
+        (tmp_path / root / beside).mkdir(parents=True)
+        (tmp_path / root / beside / "git.exe").touch()
+    code = "[print({}, __import__('shutil').which('sed'), __import__('os').environ['MSYS2_ARG_CONV_EXCL'])]"
+    done = run_each(tmp_path / "work", [tmp_path / root / beside] if beside else [], code, ":::", "7")
+    assert done.stdout.lower() == f"7 {tools / 'sed.exe'} *\n".lower(), done.stderr
+
+
+@only_windows
+@pytest.mark.parametrize(("command", "error"), [("ffmepg", "ffmepg is not installed"), ("echo", "Git for Windows")])
+def test_without_a_shell_the_error_names_what_is_missing(command, error, tmp_path):
+    done = run_each(tmp_path / "work", [], command, ":::", "7")
+    assert done.returncode == 1 and error in done.stderr
 
 
 @only_windows

@@ -60,9 +60,8 @@ class AttemptDriver:
         is_sent_home = prepared.course.place > RunPlace.ANYWHERE and self.policy.has_home
         if is_sent_home or (prepared.is_pinned and not prepared.has_view):
             return self._streams.stream(at_home=True)
-        if not prepared.has_view:
-            return self._streams.stream(away=away, means=FileMeans.COPY)
-        return self._streams.stream(away=away, means=FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER)
+        means = FileMeans.VIEW if prepared.is_pinned else FileMeans.EITHER
+        return self._streams.stream(away=away, means=means if prepared.has_view else FileMeans.COPY, like=prepared.like)
 
     def settle(
         self,

@@ -69,6 +69,7 @@ def detach_runs(
         is_unrestricted=streams.folder.is_unrestricted,
         cache=plan.options.cache,
         cache_by=plan.options.cache_by,
+        system=streams.folder.system.name,
     )
     details = EachDetails(
         plan=command,

@@ -8,6 +8,7 @@ from typing import Final
 from meshwit.client.each.run_streams import RunStreams
 from meshwit.model.display_text import count_text, list_some
 from meshwit.programs.messages import RunReply
+from meshwit.programs.portability.differing_tools import SystemsUsed
 from meshwit.programs.run_preparation import PreparedRun
 from meshwit.programs.settlement import Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
@@ -30,6 +31,7 @@ class JobNotices:
         self._announced: set[object] = set()
         self._viewing: set[str] = set()
         self._copying: dict[str, str] = {}
+        self._systems = SystemsUsed()
         self._in_place, self._why_in_place = 0, ""
 
     def announce_withheld(self) -> None:
@@ -60,6 +62,12 @@ class JobNotices:
         elif not prepared.has_view:
             self._announce("named", f"run {number} works in place on this device: it {prepared.why_in_place}")
 
+    def announce_systems(self, prepared: PreparedRun) -> None:
+        """Say when the first run is kept from some devices because of its tools."""
+        like, offered = prepared.like, self._streams.folder.system.offered or ()
+        if unlike := sorted(system for system in offered if not like.admits(system)):
+            self._announce("like", f"{like.describe_refusal(unlike[0])}, so runs that use it do not go there")
+
     def announce_start(self, start: RunCourse) -> None:
         """Say when further runs no longer go to all devices."""
         if not start.may_view:
@@ -77,7 +85,9 @@ class JobNotices:
     def count_run(self, number: int, prepared: PreparedRun, reply: RunReply) -> None:
         """Note where a run has ended."""
         if prepared.restored:
+            self._systems.add(self._streams.folder.system.name)
             return
+        self._systems.add(reply.system or self._streams.systems.get(reply.device, ""))
         if reply.why_in_place:
             message = f"runs on this device work in place, one at a time: run {number} {reply.why_in_place}"
             self._announce("copy", message + _SIDE_BY_SIDE)
@@ -102,6 +112,8 @@ class JobNotices:
         for obstacle in dict.fromkeys(self._copying.values()) if self._has_others else ():
             names = sorted(name for name, other in self._copying.items() if other == obstacle)
             lines.append(f"used copies: {list_some(names)}" + (f" ({obstacle})" if obstacle else ""))
+        if notice := self._systems.take_notice():
+            lines.append(notice)
         if self._in_place:
             lines.append(f"{count_text(self._in_place, 'run')} ran in place on this device: {self._why_in_place}")
         if self.leftovers:

@@ -94,6 +94,7 @@ def _describe(job: CommandJob, streams: RunStreams, rules: RunRules, jobs: int, 
         is_unrestricted=streams.folder.is_unrestricted,
         cache=options.cache,
         cache_by=options.cache_by,
+        system=streams.folder.system.name,
     )
     return EachDetails(
         plan=plan,

@@ -30,6 +30,7 @@ from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.outcome import JobState
 from meshwit.programs.halting import Halting
 from meshwit.programs.messages import RunOutcome, RunReply, unpack
+from meshwit.programs.portability.differing_tools import SystemsUsed
 from meshwit.programs.recorded_commands import unpack_input
 from meshwit.programs.templates import Template
 from meshwit.system.disks.file_sync import sync_paths
@@ -226,7 +227,8 @@ def _summarize(job: RecordedJob, details: EachDetails, runs: list[EndedRun]) -> 
     for run in runs:
         halting.count(run.reply.status, len(details.inputs))
     failures = [f"{describe(run)}: {run.reply.failure}" for run in runs if run.reply.exit_code > 0]
-    for line in (*failures[:FAILURES_SHOWN], *list_notes(job)):
+    systems = SystemsUsed(run.reply.system for run in runs).take_notice()
+    for line in filter(None, (*failures[:FAILURES_SHOWN], *list_notes(job), systems)):
         print_message(line)
     view = next(iter(job.peer.jobs_like(job.id)), None)
     if view and view.time_summary:

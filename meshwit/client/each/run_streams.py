@@ -1,7 +1,7 @@
 """The streams that carry the runs of one job: one for all devices, and one for runs that need this device.
 
 When a device is left out, a new stream without it takes over from the first. Runs that only a file view can serve, and
-those that cannot use one, have streams of their own too.
+those that cannot use one, have streams of their own too. So do runs whose tools differ on some devices' systems.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import enum
 import os
-import shutil
 import threading
 import time
 import uuid
@@ -21,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES, usable_cores
-from meshwit.client.file_view_offer import choose_terms, list_copying
+from meshwit.client.file_view_offer import choose_terms, list_copying, list_eligible
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER
 from meshwit.client.local_fallback_notice import is_in_task
 from meshwit.client.streams import WINDOW_MAX, Stream
@@ -39,12 +38,20 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import PeerView
 from meshwit.peer.protocol.items import RunningQuery
 from meshwit.programs.messages import HOME_VARIABLE, Packed
+from meshwit.programs.portability.differing_tools import ANY_SYSTEM, LikeSystems
+from meshwit.programs.portability.git_tools import find_program
 from meshwit.programs.run_preparation import CallerFolder
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.reporting.borrowed_work import BorrowedWork
 from meshwit.requirements.canonical_form import list_conditions
 from meshwit.requirements.expressions import parse_requirement
-from meshwit.requirements.installed_programs import expand_program_names, installed_requirement, undecided_conditions
+from meshwit.requirements.installed_programs import (
+    PROGRAM,
+    conditions,
+    expand_program_names,
+    installed_requirement,
+    undecided_conditions,
+)
 from meshwit.requirements.resources import Resources
 from meshwit.workspace.file_view.availability import (
     FILE_VIEW,
@@ -128,6 +135,7 @@ class RunStreams:
         home_obstacle: why this device cannot mount a view, if its peer knows.
         has_viewing_peers: another device of the owner can run attached programs in a view.
         copying: the other devices that may get runs but use no view, with the reasons, if the job offers one.
+        systems: the `os` of each member, by name.
     """
 
     def __init__(
@@ -191,7 +199,23 @@ class RunStreams:
             ATTACHED_PROGRAMS in member.capabilities and not explain_copying(member.capabilities, view.arch)
             for member in _select_own_others(members)
         )
+        self.systems = {member.name: str(member.capabilities.get("os", "")) for member in members}
+        self.folder.system.offered = self._list_offered(members)
         self._surveyed_at = time.monotonic()
+
+    def _list_offered(self, members: Sequence[PeerView]) -> set[str]:
+        """See `CallerSystem.offered`. It is empty if the job is about a program that only other devices have."""
+        requires, resources, program, *_ = self._placement
+        requires = " and ".join(f"({part})" for part in (requires, resources.requirement) if part)
+        known = {name for member in members for name in member.capabilities}
+        names = (
+            part.name for part in conditions(expand_program_names(parse_requirement(requires), known.__contains__))
+        )
+        programs = [program, *(name.removeprefix(PROGRAM) for name in names if name.startswith(PROGRAM))]
+        if not all(map(find_program, filter(None, programs))):
+            return set()
+        eligible = (member for member in list_eligible(requires, members) if self.has_home or not member.me)
+        return {self.systems[member.name] for member in eligible if member.own or member.me or not self._is_private}
 
     @property
     def may_be_copied(self) -> bool:
@@ -255,13 +279,24 @@ class RunStreams:
             resources = msgspec.structs.replace(self._placement.resources, tasks_per_slot=count)
             self._placement, self._slots_min = self._placement._replace(resources=resources), jobs
 
-    def stream(self, *, at_home: bool = False, away: bool = False, means: FileMeans | None = None) -> Stream:
+    def stream(
+        self,
+        *,
+        at_home: bool = False,
+        away: bool = False,
+        means: FileMeans | None = None,
+        like: LikeSystems = ANY_SYSTEM,
+    ) -> Stream:
         """The stream for a run, by default for most. Raises PeerError, and ValueError for an invalid requirement."""
         if means is None:
             means = FileMeans.EITHER if self.may_be_copied else FileMeans.VIEW
         if self.peer is None or at_home or self.folder.view is None:
             means = FileMeans.COPY
-        others = " and ".join([f"not peer == {name!r}" for name in self._excluded] + ["not home"] * away)
+        # A device that the survey has missed refuses such a run itself.
+        systems = [] if all(map(like.admits, self.folder.system.offered or ())) else [f"({like.requirement})"]
+        if systems:  # `JobNotices` names the tool, which says more than the requirement
+            self._left_out.update(name for name, system in self.systems.items() if not like.admits(system))
+        others = " and ".join(systems + [f"not peer == {name!r}" for name in self._excluded] + ["not home"] * away)
         key = "home" if at_home and self.peer else others, means, self._placement.resources
         with self._lock:
             if key not in self._streams:
@@ -333,7 +368,7 @@ class RunStreams:
 
     def _may_run_here(self, capabilities: Mapping[str, object]) -> bool:
         requires, _, program, *_ = self._placement
-        if (program and not shutil.which(program)) or not all(map(os.path.exists, self._placement.local_paths)):
+        if (program and not find_program(program)) or not all(map(os.path.exists, self._placement.local_paths)):
             return False
         if not requires:
             return True

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
@@ -22,6 +21,7 @@ from meshwit.client.launching.shell_pipelines import is_piped_to_exec
 from meshwit.client.launching.stream_relay import StreamRelay
 from meshwit.client.task_errors import StreamEndedError
 from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.portability.git_tools import find_program, with_git_tools
 from meshwit.programs.process import shell_arguments
 from meshwit.programs.run_preparation import CommandOptions
 from meshwit.requirements.resources import NO_RESOURCES
@@ -49,7 +49,7 @@ def run_command(
     is_line = len(words) == 1 and not os.path.isfile(words[0])
     command = join_command(words, (), quoted=not is_line, appends=False)
     placement = placement._replace(uses_free_cores=not placement.resources.cores)
-    variables = dict(os.environ)
+    variables = with_git_tools(os.environ)
     os.environ.setdefault(RECALL_VARIABLE, "off")  # moving a command for speed would repeat its output
     is_restricted = bool(placement.requires or placement.resources != NO_RESOURCES or options.timeout_s)
     status = None
@@ -101,7 +101,7 @@ def _run_job(
             status = job.run(command, StreamRelay(invocation, stdin, is_live=is_live), title=title)
         except StreamEndedError as error:
             program = CommandNeeds(command, streams.folder.folder, os.environ).program
-            if not program or shutil.which(program) or program not in str(error):
+            if not program or find_program(program) or program not in str(error):
                 raise
             invocation.warn(f"{program}: command not found; {error}")
             return NOT_FOUND

@@ -98,7 +98,7 @@ def _files_of(step: StepCommand, context: Context) -> set[str]:
         if paths.write_call and paths.write_call.activity.runs_program:
             folder = CallerFolder(context.resolve("."), context.blobs, {})
             for item in items:
-                files.update(folder.list_sent(*ScriptRun(*paths.program_arguments(item)).expand())[0])
+                files.update(folder.list_sent(*ScriptRun(*paths.program_arguments(item)).expand(folder))[0])
     return files
 
 

@@ -178,9 +178,11 @@ class TaskFolder:
             self._add_runs(step, step_runs.StepRuns(self._writing, partial(_list_arguments, step)))
         _, runs = self._runs[step.number]
         runs.has_home, runs.variables = step.judge in step.workers, self.variables
+        runs.systems, runs.workers = step.systems, step.workers
         return runs
 
     def _add_runs(self, step: StepRun, runs: step_runs.StepRuns) -> None:
+        runs.used = next((known.used for _, known in self._runs.values()), runs.used)  # one notice for the job
         self._runs = {number: known for number, known in self._runs.items() if not known[0].ended}
         self._runs[step.number] = step, runs
         runs.requirements = list_conditions(step.settings.requires)
@@ -188,6 +190,10 @@ class TaskFolder:
     def finish_run(self, step: int, number: int, peer: PeerId, reply: object) -> step_runs.RunVerdict:
         """See `StepRuns.finish`. Raises KeyError if an earlier leader prepared the run."""
         return self._runs[step][1].finish(number, peer, reply)
+
+    def find_unlike(self, step: int, peer: PeerId) -> str:
+        """See `StepRuns.find_unlike`."""
+        return self._runs[step][1].find_unlike(peer) if step in self._runs else ""
 
     def take_unfit(self, step: int) -> list[tuple[PeerId, str]]:
         """See `StepRuns.take_unfit`."""

@@ -136,6 +136,12 @@ def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
     return msgspec.structs.replace(assign, items=items)
 
 
+def withhold_batch(leader: JobLeader, assign: Assign, now: float) -> list[Effect] | None:
+    """After `attach_files`: take the step from a worker whose system has other tools. None if it gets the batch."""
+    reason = leader.folder.find_unlike(assign.step, assign.peer) if leader.folder else ""
+    return leader.refused(assign.step, assign.peer, reason, now) if reason else None
+
+
 def _write_files(
     leader: JobLeader, report: WorkerReport, read: ReportedResults, now: float
 ) -> tuple[list[Effect], ReportedResults]:

@@ -200,7 +200,7 @@ class RecordedRuns(StepRuns):
 
         def write() -> None:
             stdout, stderr = log.keep_content(summary.stdout), log.keep_content(summary.stderr)
-            kept = replace(summary, stdout=stdout, stderr=stderr, changes={}, proof="")
+            kept = replace(summary, stdout=stdout, stderr=stderr, changes={}, proof="", system=self._ran_on)
             command = unpack(prepared.packed, RunRequest).command
             outcome = msgspec.msgpack.encode(RunOutcome(kept, command, self._slot_of(run.item), warnings))
             outputs = [content for content in (stdout, stderr) if isinstance(content, StoredContent)]

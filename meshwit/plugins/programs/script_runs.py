@@ -7,6 +7,8 @@ import itertools
 import os
 import uuid
 from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from meshwit.bench.capabilities import find_arch
@@ -56,9 +58,9 @@ class ScriptRun(NamedTuple):
     def prepare(self, folder: CallerFolder, course: RunCourse, audience: Audience) -> PreparedRun:
         """Read the files of the run. Raises ValueError and OSError."""
         stdin = self.input.encode()
-        return folder.prepare(*self.expand(), stdin, course=course, audience=audience, may_be_copied=False)
+        return folder.prepare(*self.expand(folder), stdin, course=course, audience=audience, may_be_copied=False)
 
-    def expand(self) -> tuple[str, list[str], CommandOptions]:
+    def expand(self, folder: CallerFolder) -> tuple[str, list[str], CommandOptions]:
         """The command with its values, the values, and the options. Raises ValueError."""
         if not 0 <= self.timeout < 10**6:
             raise ValueError(f"the timeout is a number of seconds below a million, not {self.timeout:g}")
@@ -70,9 +72,12 @@ class ScriptRun(NamedTuple):
         if self.values is not None:
             given = self.named.values() or (self.values if isinstance(self.values, list | tuple) else [self.values])
             values = ["" if each is None else text_of(each) for each in given]
-            command += "" if Template(command, list(self.named)).has_fields else " {}"
-            command = Template(command, list(self.named)).command(Inputs(values))
-            live = tuple(Template(path, list(self.named)).text(Inputs(values)) for path in live)
+            if folder.system.name == "windows":
+                values = [_with_slashes(value, folder.folder) for value in values]
+            parse = partial(Template, names=list(self.named), system=folder.system.name)
+            command += "" if parse(command).has_fields else " {}"
+            command = parse(command).command(Inputs(values))
+            live = tuple(parse(path).text(Inputs(values)) for path in live)
         options = CommandOptions(
             self.include or (),
             timeout_s=self.timeout or None,
@@ -83,6 +88,12 @@ class ScriptRun(NamedTuple):
             live=live,
         )
         return command, values, options
+
+
+def _with_slashes(value: str, folder: Path) -> str:
+    """Write the path of an existing file with `/`, which every system accepts."""
+    slashed = value.replace("\\", "/")
+    return slashed if slashed != value and os.path.lexists(folder / slashed) else value
 
 
 def run_call(call: ScriptRun, context: Context, host: RunHost) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import os
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -17,6 +17,7 @@ from meshwit.model.outsiders import is_outsider
 from meshwit.plugins.context import Context
 from meshwit.plugins.programs.script_runs import ScriptRun, report_run
 from meshwit.programs.messages import Packed, RunOutcome, RunReply, RunRequest, pack, unpack
+from meshwit.programs.portability.differing_tools import SystemsUsed
 from meshwit.programs.run_preparation import CallerFolder, CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun, Settlement
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
@@ -55,12 +56,21 @@ class StepRuns:
         lacks_local_path: that device lacks a path that a run has declared local, so its failures prove nothing.
         variables: those that the programs get; None if they are unknown, so that nothing is cached.
         requirements: see `CallerFolder`.
+        systems: the `os` of each device that has joined the step; `workers` are those that are still there.
+        used: the systems on which the job's commands have run.
     """
 
     def __init__(self, context: Context, arguments_of: Callable[[int], list[Any]]) -> None:
         self.has_home, self.lacks_local_path = True, False
         self.variables: Mapping[str, str] | None = None
         self.requirements: list[str] = []
+        self.systems: Mapping[PeerId, str] = {}
+        self.workers: Collection[PeerId] = ()
+        self.used = SystemsUsed()
+        self._ran_on = ""
+        """The system of the attempt that is being settled."""
+        self._unlike: dict[PeerId, str] = {}
+        """The devices whose system has suited none of their runs, with the reason; empty once it has suited one."""
         self._context, self._arguments_of = context, arguments_of
         self._attempts: dict[tuple[int, PeerId], PreparedRun] = {}
         self._courses: dict[int, RunCourse] = {}
@@ -91,7 +101,14 @@ class StepRuns:
             self._folder.is_unrestricted, self._folder.requirements = self.has_home, self.requirements
             audience = Audience.HOME if is_home else Audience.OWNER if is_own else Audience.OTHERS
             self._folder.view = self._choose_view() if has_view else None
+            self._folder.system.offered = self._list_offered()
             prepared = self._prepare_run(number, course, audience)
+            if not prepared.like.admits(system := self.systems.get(peer, "")):
+                refusal = prepared.like.describe_refusal(system)
+                if any(map(prepared.like.admits, self._list_present())):
+                    self._unlike.setdefault(peer, refusal)
+                return refusal
+            self._unlike[peer] = ""
             if (variables := self._find_cache_variables()) is not None and audience is not Audience.OTHERS:
                 prepared = self._settlement.look_up(prepared, variables)
             self._attempts[number, peer] = prepared
@@ -100,6 +117,13 @@ class StepRuns:
             return "the run needs the caller's device" if is_outsider(peer) and prepared.in_place else prepared.packed
         except Exception as reason:
             return str(reason)
+
+    def _list_present(self) -> set[str]:
+        return {self.systems.get(peer, "") for peer in self.workers}
+
+    def _list_offered(self) -> set[str] | None:
+        """Without requirements, the caller's device counts even while it is away, and its runs wait for it."""
+        return self._list_present() if self.requirements else None
 
     def _find_cache_variables(self) -> Mapping[str, str] | None:
         return self.variables
@@ -115,7 +139,7 @@ class StepRuns:
 
     def _expand(self, number: int) -> tuple[str, list[str], CommandOptions, bytes]:
         call = ScriptRun(*self._arguments_of(number))
-        return *call.expand(), call.input.encode()
+        return *call.expand(self._folder), call.input.encode()
 
     def _prepare_run(self, number: int, course: RunCourse, audience: Audience) -> PreparedRun:
         command, values, options, stdin = self._expand(number)
@@ -130,6 +154,7 @@ class StepRuns:
         if peer in self._others and not (self._others[peer] or prepared.restored):
             self._others[peer] = unpack(reply, RunReply).device
         self._settlement.policy.has_home = self.has_home
+        self._ran_on = self._folder.system.name if prepared.restored else self.systems.get(peer, "")
         return self._settle(number, prepared, prepared.restored or reply)
 
     def _settle(self, number: int, prepared: PreparedRun, packed: Any) -> RunVerdict:
@@ -143,6 +168,13 @@ class StepRuns:
 
     def _report(self, number: int, prepared: PreparedRun, settled: SettledRun) -> None:
         report_run(ScriptRun(*self._arguments_of(number)), prepared, settled, self._context)
+        self.used.add(self._ran_on)
+        if notice := self.used.take_notice():
+            self._context.warn("mixed-systems", notice, "Program.Run")
+
+    def find_unlike(self, peer: PeerId) -> str:
+        """Why a device's system suits none of the runs that were prepared for it, if another device's does."""
+        return (reason := self._unlike.get(peer, "")) and f"cannot run these programs: {reason}"
 
     def take_unfit(self) -> list[tuple[PeerId, str]]:
         """The devices that should get no further runs of the step, each with the reason."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final, TypeAlias
 
+from meshwit.programs.portability.git_tools import find_program
 from meshwit.requirements.expressions import Compare, parse_requirement
 from meshwit.requirements.installed_programs import PROGRAM, conditions
 from meshwit.requirements.unmet_conditions import unmet_conditions
@@ -42,7 +42,7 @@ def unmet_programs(requirement: str, path: str | None, run: RunCommand | None) -
     found: dict[str, object] = {}
     for condition in conditions(parsed):
         program = condition.name.removeprefix(PROGRAM)
-        if (file := shutil.which(program, path=path)) is None:
+        if (file := find_program(program, path)) is None:
             continue
         found.setdefault(condition.name, True)
         if isinstance(condition, Compare):

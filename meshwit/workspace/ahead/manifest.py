@@ -51,6 +51,7 @@ class CallerTraits(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         top_names: the entries of its root folder, by which absolute paths are recognised.
+        system: its value of `os`.
     """
 
     lineage: bytes = b""
@@ -58,6 +59,7 @@ class CallerTraits(msgspec.Struct, frozen=True, omit_defaults=True):
     caller_programs: bytes = b""
     folder_variables: dict[bytes, list[bytes]] = {}
     top_names: frozenset[bytes] = frozenset()
+    system: str = ""
 
 
 class FolderManifest(msgspec.Struct, frozen=True, omit_defaults=True):

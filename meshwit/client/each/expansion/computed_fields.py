@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import os
-import posixpath
 import re
 from collections.abc import Callable, Mapping
 from functools import cached_property, lru_cache, partial
@@ -24,18 +23,19 @@ REMEMBERED_MAX: Final = 100_000
 
 def _split_extensions(count: int, value: str) -> tuple[str, str]:
     stem, *extensions = value.rsplit(".", count)
-    return (stem, ".".join(extensions)) if len(extensions) == count and "/" not in "".join(extensions) else (value, "")
+    is_in_name = {"/", os.sep}.isdisjoint("".join(extensions))
+    return (stem, ".".join(extensions)) if len(extensions) == count and is_in_name else (value, "")
 
 
 _PATH_PARTS: Final[dict[str, Callable[[str], str]]] = {
-    "+/": lambda value: value.rpartition("/")[0],
+    "+/": lambda value: value[: max(0, value.rfind("/"), value.rfind(os.sep))],
     "+.": lambda value: value.rpartition(".")[2] if "." in value else "",
     "+..": lambda value: _split_extensions(2, value)[1],
     "+...": lambda value: _split_extensions(3, value)[1],
     "..": lambda value: _split_extensions(2, value)[0],
     "...": lambda value: _split_extensions(3, value)[0],
-    "/..": lambda value: _split_extensions(2, posixpath.basename(value))[0],
-    "/...": lambda value: _split_extensions(3, posixpath.basename(value))[0],
+    "/..": lambda value: _split_extensions(2, os.path.basename(value))[0],
+    "/...": lambda value: _split_extensions(3, os.path.basename(value))[0],
 }
 _SUBSTITUTIONS: Final = {
     "##": r"s/^$pattern//",

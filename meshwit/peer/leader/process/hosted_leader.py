@@ -229,10 +229,10 @@ class HostedLeader:
                     self._sent_tasks.add(effect.step)
                     encoded.append(replace(effect, task=task, captured=[]))
                 case Assign():
-                    batch = value_effects.encode_batch(
-                        codec, value_effects.attach_files(self._leader, effect, self._me)
-                    )
-                    if isinstance(batch, dict):
+                    attached = value_effects.attach_files(self._leader, effect, self._me)
+                    if (instead := value_effects.withhold_batch(self._leader, effect, time.monotonic())) is not None:
+                        pending += instead
+                    elif isinstance(batch := value_effects.encode_batch(codec, attached), dict):
                         pending += value_effects.fail_unencodable(self._leader, codec, time.monotonic(), effect, batch)
                     else:
                         encoded.append(replace(effect, items=batch))

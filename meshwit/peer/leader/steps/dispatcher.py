@@ -410,6 +410,7 @@ class Dispatcher:
         if step.single and worker.id not in step.workers:
             self._calls[worker.id] += 1
         step.workers[worker.id] = worker.slots
+        step.systems[worker.id] = str((worker.capabilities or {}).get("os", ""))
         step.away.discard(worker.id)
         if worker.lender:
             step.lenders[worker.id], self.has_borrowed = worker.lender, True

@@ -148,6 +148,8 @@ class StepRun:
         self.is_complete = complete
         self.viewers: set[PeerId] = set()
         """The workers that can give its tasks a file view."""
+        self.systems: dict[PeerId, str] = {}
+        """The `os` of the peers that have joined it; empty if it is unknown."""
         self.builders: set[PeerId] = set()
         """Peers that may hand back a failed item while they build an environment for it."""
         self.gate: ItemGate | None = None

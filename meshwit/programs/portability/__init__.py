@@ -1,0 +1,1 @@
+"""Keeps the result of a command independent of the system that runs it, as far as meshwit can know."""
