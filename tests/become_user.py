@@ -7,6 +7,7 @@ even below a private folder. All mounts are made in a new namespace, so only the
 import ctypes
 import json
 import os
+import re
 import signal
 import stat
 import struct
@@ -86,6 +87,13 @@ def cover(folders):
             mount("none", folder, b"tmpfs", options="mode=1777" if folder == Path("/tmp") else "mode=755")
 
 
+def drop_foreign_disks(own_paths):
+    """Unmount the disks of tests that run meanwhile. Otherwise a command would see other files than its peer."""
+    for point, base in re.findall(r" (/srv/(meshwit-hosts-\w+)/\S+) ", Path("/proc/self/mounts").read_text("latin-1")):
+        if base not in own_paths:
+            libc.umount2(os.fsencode(point), MNT_DETACH)
+
+
 def arrange_folders(settings):
     user = settings["user"]
     readable = {Path(path): clone_tree(path) for path in settings["readable"]}
@@ -110,6 +118,7 @@ def main():
     user, folder = settings["user"], os.getcwd()
     check(libc.unshare(CLONE_NEWNS), "a mount namespace")
     mount("none", "/", flags=MS_REC | MS_PRIVATE)
+    drop_foreign_disks(" ".join([*sys.argv, folder, *os.environ.values()]))
     replace_system_files(settings["has_fuse"], settings["disabled"])
     umask = os.umask(0o022)  # the user must be able to pass the mount points
     arrange_folders(settings)

@@ -19,6 +19,7 @@ from meshwit.client.builds.preprocessed_build import PreprocessedBuild
 from meshwit.client.builds.recipes import BuildStep
 from meshwit.client.builds.view_build import ViewBuild
 from meshwit.client.connection.control_client import first_peer
+from meshwit.client.connection.peer_files import keep_if_same_files
 from meshwit.client.each.run_streams import Placement, RunStreams
 from meshwit.client.launching.invocation import LaunchedInvocation, LauncherThreads
 from meshwit.client.launching.server_start import accept_launchers
@@ -74,7 +75,7 @@ class BuildServer:
 
 
 def _start_build(name: str) -> ViewBuild | PreprocessedBuild:
-    peer, requires = first_peer(), os.environ.get("MESHWIT_CC_REQUIRES", "mine")
+    peer, requires = keep_if_same_files(first_peer(), lambda _: None), os.environ.get("MESHWIT_CC_REQUIRES", "mine")
     with contextlib.suppress(PeerError):  # the peer may be older
         streams = RunStreams(peer, name, Placement(requires, is_attached=True), lambda _: None)
         if streams.has_viewing_peers and not streams.copying:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError
+from meshwit.client.connection.peer_files import require_same_files
 from meshwit.client.connection.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
 from meshwit.codec import Codec
 from meshwit.events import JobEvent
@@ -254,6 +255,7 @@ def start_job(
         PeerError: the peer refuses.
         PeerLostError: the peer is gone before it answers.
     """
+    require_same_files(client.runtime)
     if submission.queue.is_scheduled:
         try:
             client.people()

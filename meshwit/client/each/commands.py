@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.connection.peer_files import keep_if_same_files, require_same_files
 from meshwit.client.device.in_process_peer import ensure_peer
 from meshwit.client.each.expansion.windows_paths import keep_backslashes, with_slashes
 from meshwit.client.each.inputs import Record
@@ -80,6 +81,10 @@ def open_job_streams(
     peer = None
     if not (here or is_in_task()):
         peer = (_control_client.first_peer() if first_running() else None) or ensure_peer(warn)
+    queue = placement.queue
+    if peer and (placement.requires or (queue and (queue.is_unattended or queue.borrow or queue.on_end))):
+        require_same_files(peer.runtime, options.local_paths)
+    peer = keep_if_same_files(peer, warn, options.local_paths)
     program = CommandNeeds(command, Path.cwd(), os.environ).program
     name = one_line(display_path(os.fsencode(f"{kind} {command}")), 60)
     placement = placement._replace(program=program, local_paths=options.local_paths, has_live_paths=bool(options.live))

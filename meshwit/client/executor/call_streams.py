@@ -20,6 +20,8 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.client import session
 from meshwit.client.connection.control_client import first_peer
+from meshwit.client.connection.peer_files import keep_if_same_files
+from meshwit.client.console import log_warning
 from meshwit.client.executor import remote_streams
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
@@ -199,6 +201,7 @@ class CallStreams:
             warn_unusable_members(self._peer.folder, self._peer.mesh)
         elif not (here or is_in_task()):
             warn_working_alone()
+        self._peer = keep_if_same_files(self._peer, log_warning)
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._bundles = BufferBundles(self._blobs, self._arrays.put)

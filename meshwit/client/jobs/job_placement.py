@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 import msgspec
 
 from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.connection.peer_files import keep_if_same_files
 from meshwit.client.console import log_warning
 from meshwit.client.device.in_process_peer import ensure_peer
 from meshwit.client.jobs.borrowing_consent import NEEDS_PEER
@@ -174,7 +175,7 @@ def _send_when_installed(
     is_explained, outdated_since = False, math.inf
     while True:
         try:
-            return _send_to_peer(request, send)
+            return _send_to_peer(request, send, needs_peer=needs_peer)
         except InstallingError as error:
             if not is_explained:
                 request.explain(f"waiting, since {error.message}")
@@ -190,10 +191,14 @@ def _send_when_installed(
         time.sleep(_RETRY_S)
 
 
-def _send_to_peer(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
+def _send_to_peer(
+    request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T], *, needs_peer: bool
+) -> T | None:
     if request.here or is_in_task():
         return None
     client = (control_client.first_peer() if first_running() else None) or ensure_peer(request.explain)
+    if not (needs_peer or request.options.get("queue", NO_OPTIONS).is_unattended):  # otherwise its start is refused
+        client = keep_if_same_files(client, request.explain)
     if client is None:
         return None
     script, job, codec = request.script, request.job.name, _codec()

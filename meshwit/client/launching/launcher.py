@@ -176,5 +176,5 @@ def _find_address(module: str) -> str:
     groups = vars(os)["getegid"](), vars(os)["getgroups"]()
     namespaces = [os.readlink(link) for link in ("/proc/self/ns/mnt", "/proc/self/ns/net") if os.path.islink(link)]
     settings = sorted((name, os.environ[name]) for name in os.environ if name.startswith(_SETTINGS))
-    key = ascii((module, installation, groups, namespaces, settings)).encode()
+    key = ascii((module, installation, groups, namespaces, os.stat("/")[1:3], settings)).encode()
     return os.path.join(folder, f"{int.from_bytes(key) % (2**64 - 59):x}")  # `hashlib` is slow to import

@@ -47,6 +47,7 @@ class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         for_command: the peer ends with the command in which it runs.
         cache: the peer's cache folder, in the encoding of file names. Its clients exchange blobs with it there.
+        root: the peer's `mount_tables.identify_root`.
     """
 
     port: int
@@ -54,6 +55,7 @@ class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
     pid: int
     for_command: bool = False
     cache: bytes = b""
+    root: str = ""
 
 
 def home_folder(home: Path | None = None) -> Path:

@@ -55,6 +55,7 @@ from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.views import RoleName
 from meshwit.peer.protocol.timeline import TimelineWindow
 from meshwit.system import SYSTEM
+from meshwit.system.mounting.mount_tables import identify_root
 
 _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)
@@ -185,6 +186,7 @@ class ControlServer:
                 pid=os.getpid(),
                 for_command=self._for_command,
                 cache=os.fsencode(SYSTEM.cache_folder().absolute()),
+                root=identify_root(),
             )
             access = Access(content.token)
             self._shared = SharedPage(self.folder, access, self.limits)
