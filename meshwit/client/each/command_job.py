@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -44,6 +44,7 @@ from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.commits.destination import CompletionRecord
 from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.journal_folders import lock_path
+from meshwit.workspace.unfinished_files import UnfinishedFiles
 
 PIPED_RUNS_MAX: Final = 100_000
 """An attached job reads a pipe this far ahead, so that it can be resumed."""
@@ -74,6 +75,7 @@ class CommandJob:
         recover([lock_path(Path.cwd())])  # a killed job may have left half a run, and its record
         self._store, self._home, self._saved = BlobStore(user_folder()), "", resumed
         self._resumes = resume = output.resume or output.resume_failed
+        self._is_continued = resumed is not None
         self._failures: list[str] = []
         self._renumbered: list[list[str]] = []
         self._succeeded: dict[int, bool] | None = None
@@ -194,6 +196,7 @@ class CommandJob:
         if len(self._renumbered) > 1:
             self.reserve_table()
         runner, printer = Runner(plan, streams, halting), self._make_printer(commands=self.output.verbose)
+        self._handle_unfinished(runner)
         progress = ProgressLine(plan.total)
         self._follow_attempts(runner, printer, delay)
         if isinstance(printer, LivePrinter):
@@ -230,6 +233,28 @@ class CommandJob:
                 f"stdout has lines of discarded attempts, from run {list_some(list(map(str, printer.misprinted)))}. "
                 "The files are not affected. For exact output, leave out -u and --linebuffer"
             )
+
+    def _handle_unfinished(self, runner: Runner) -> None:
+        """Set aside what the job that this one resumes has left unfinished, and note the same for the next one."""
+        files, destination = self.record_files, runner.destination
+        records = list(filter(None, (files.joblog.removeprefix(b"+"), files.results, files.table)))
+        if not (records or self._saved):
+            return
+        unfinished = UnfinishedFiles(Path.cwd(), destination.job, records)
+        if not (self._resumes or self._is_continued):
+            unfinished.forget_earlier()
+        elif names := unfinished.set_aside(destination, repeats_failed=self._is_continued or self.output.resume_failed):
+            print_message(f"set aside what unfinished runs had left: {list_some(names)}")
+
+        def note(paths: Sequence[bytes], has_failed: bool) -> None:
+            try:
+                unfinished.add(paths, has_failed=has_failed)
+            except OSError as reason:
+                print_message(
+                    f"delete the files of unfinished runs before you resume, since they cannot be noted: {reason}"
+                )
+
+        runner.on_unfinished = note
 
     def _follow_attempts(self, runner: Runner, printer: RunPrinter, delay: StartDelay | None) -> None:
         def start(run: EndedRun) -> None:

@@ -29,9 +29,10 @@ import os
 import queue
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import CancelledError, Future
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -50,7 +51,7 @@ from meshwit.programs.messages import RunReply, unpack
 from meshwit.programs.run_preparation import CommandOptions, PreparedRun
 from meshwit.programs.settlement import SettledRun
 from meshwit.programs.templates import Inputs, Template
-from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord
+from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord, Destination
 from meshwit.workspace.commits.recovery import recovery_after_kill
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
 
@@ -135,6 +136,7 @@ class Runner:
         notices: what the user should know about the job.
         on_start, on_retry: called with each attempt before it is submitted, and with each failed try but the last.
         on_submit: called afterwards with the run's number and the attempt's future.
+        on_unfinished: called with the paths that a run has created without finishing, and whether it counts as failed.
     """
 
     def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
@@ -142,6 +144,7 @@ class Runner:
         self.on_start: Callable[[EndedRun], None] = lambda _: None
         self.on_retry: Callable[[EndedRun], None] = lambda _: None
         self.on_submit: Callable[[int, Future[Any]], None] = lambda *_: None
+        self.on_unfinished: Callable[[Sequence[bytes], bool], None] = lambda *_: None
         self._plan, self._streams, self._halting = plan, streams, halting
         self._live = list(map(plan.template.with_text, plan.options.live))
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
@@ -158,6 +161,13 @@ class Runner:
         self._waiting_to_be_alone: deque[_Try] = deque()
         self._held: list[tuple[_Try, Future[Any]]] = []
         self._is_stopping = False
+        self._created: defaultdict[int, list[bytes]] = defaultdict(list)
+        """What the unfinished tries of each open run have created."""
+
+    @property
+    def destination(self) -> Destination:
+        """Applies the job's changes to its folder."""
+        return self._settlement.destination
 
     def run(self, on_end: Callable[[EndedRun], None], is_interrupted: Callable[[], bool] = lambda: False) -> None:
         """Run until all have ended, the halt rule applies or the job is interrupted.
@@ -180,6 +190,7 @@ class Runner:
                 self._streams.end(cancel=bool(self._open))
                 if any(one.prepared and one.prepared.is_private for one in self._open.values()):
                     self.notices.leftovers += self._driver.collect_leftovers()
+                self.on_unfinished([*chain(*self._created.values()), *self._take_created()], False)
         if input_error:
             raise input_error
 
@@ -257,6 +268,7 @@ class Runner:
                 self._events.put((one._replace(prepared=prepared, stream=None), future))
                 return
             self.notices.announce_in_place(run.number, prepared)
+            self.notices.announce_systems(prepared)
             self.on_start(one.ended(RunReply()))
             with self._room:
                 if self._is_stopping:
@@ -310,6 +322,7 @@ class Runner:
         else:
             assert one.prepared is not None
             outcome = self._driver.settle(one.prepared, future.result(), one.run.number, record)
+            self._created[one.order] += self._take_created()
         self.notices.announce_start(self._policy.start)
         if one.stream and (isinstance(outcome, RunCourse) or is_retried(outcome.reply)):
             one.stream.report(uncounted=1, device=_read_reply(future).device)
@@ -340,8 +353,14 @@ class Runner:
             return reason
         return None
 
+    def _take_created(self) -> list[bytes]:
+        created, self.destination.unfinished = self.destination.unfinished, []
+        return created
+
     def _end(self, one: _Try, settled: SettledRun) -> None:
-        reply = settled.reply
+        reply, created = settled.reply, self._created.pop(one.order, [])
+        if reply.timed_out or reply.signal:
+            self.on_unfinished(created, True)
         if self._plan.jobs == 1 and (reply.changes or reply.why_in_place or (one.prepared and one.prepared.in_place)):
             self._folder.refresh()
             self._settlement.destination.begin_next_round()
