@@ -88,6 +88,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
         takes_transient: a view may return its files as `transient_contents`.
         live: its view sends these while it runs.
         completeness: the `Completeness` that the caller has provided, as far as it could.
+        system: the caller's value of `os`.
+        like_systems: only these may run it, since its tools differ on others; empty for all.
     """
 
     command: bytes
@@ -130,6 +132,8 @@ class RunRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     takes_transient: bool = False
     live: LivePaths | None = None
     completeness: int = 0
+    system: str = ""
+    like_systems: tuple[str, ...] = ()
 
 
 class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -151,6 +155,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
         is_borrowed: it comes from a lender, and was not itself recomputed. The job's leader sets this.
         stalled_s: the part of `seconds` in which its view waited for files.
         moved_bytes: of the files that its view has fetched from the caller's device, or returns to it.
+        system: its device's value of `os`.
     """
 
     exit_code: int = 0
@@ -179,6 +184,7 @@ class RunReply(msgspec.Struct, frozen=True, omit_defaults=True):
     stalled_s: float = 0.0
     moved_bytes: int = 0
     parts: BundledParts = {}
+    system: str = ""
 
     @property
     def status(self) -> int:

@@ -9,7 +9,7 @@ import posixpath
 import secrets
 import threading
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -22,6 +22,8 @@ from meshwit.model.job_variables import folder_variables
 from meshwit.programs.command_needs import CommandNeeds
 from meshwit.programs.messages import Packed, RunRequest, pack
 from meshwit.programs.missing_programs import list_programs, select_installed
+from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerTools, LikeSystems
+from meshwit.programs.portability.git_tools import find_program
 from meshwit.programs.run_variables import SentVariables
 from meshwit.programs.snaps import select_snaps
 from meshwit.system import SYSTEM
@@ -92,6 +94,7 @@ class PreparedRun(NamedTuple):
         restored: its reply from the cache, which is settled instead of sending the run; `miss` says why there is none.
         title: names it in `meshwit explain`.
         completeness: that of its request.
+        like: the systems that may run it.
     """
 
     packed: Packed
@@ -115,6 +118,7 @@ class PreparedRun(NamedTuple):
     named: Sequence[bytes] = ()
     sources: Sequence[str] = ()
     completeness: int = Completeness.USUAL
+    like: LikeSystems = ANY_SYSTEM
 
     @property
     def is_private(self) -> bool:
@@ -156,6 +160,7 @@ class CallerFolder:
         self.takes_transient = False
         self.requirements: Sequence[str] = ()
         self.search_path = environment.get("PATH")
+        self.system = CallerTools(SYSTEM.name, partial(find_program, search_path=self.search_path))
         self._environment, self.is_unrestricted = environment, False
         self._variables = SentVariables(environment)
         self._umask = SYSTEM.umask()
@@ -248,6 +253,7 @@ class CallerFolder:
         traces_inputs = options.cache and self.has_cache and has_view and not (options.local_paths or options.live)
         variables = {**(_SET_BY_SHELL if traces_inputs else {}), **self._variables.select(needs, options.variables)}
         live = resolve_live_paths(options.live, self.folder)
+        like = ANY_SYSTEM if is_pinned else self.system.find_like(needs.calls)
         request = RunRequest(
             command=os.fsencode(command),
             layers=[part for layer in view.layers for part in layer.parts],
@@ -276,6 +282,8 @@ class CallerFolder:
             takes_transient=self.takes_transient and not options.cache,
             live=LivePaths(live, self.job, self.title) if live else None,
             completeness=completeness,
+            system=self.system.name,
+            like_systems=like.names,
             **fields,
         )
         contents = [request.stdin, request.lineage, request.caller_programs, *view.contents()]
@@ -299,6 +307,7 @@ class CallerFolder:
             named=self._list_named(needs),
             sources=needs.sources if options.cache else (),
             completeness=completeness,
+            like=like,
         )
 
     @cached_property

@@ -10,6 +10,7 @@ import os
 import shutil
 import uuid
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -17,7 +18,9 @@ import msgspec
 
 from meshwit.blob import BlobSource, size_text
 from meshwit.programs.command_needs import CommandNeeds
+from meshwit.programs.portability.differing_tools import ANY_SYSTEM, CallerTools, LikeSystems
 from meshwit.pycall.folder_queries import Location
+from meshwit.system import SYSTEM
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
@@ -102,6 +105,8 @@ class FolderAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of a `Spell` query."""
     orders: dict[bytes, list[bytes]] = {}
     """The names in each `listed` folder, in the order of the caller's disk."""
+    like: LikeSystems = ANY_SYSTEM
+    """Where the standard tools of a `command` behave as they do for the caller."""
 
 
 def stored_contents(entries: Entries) -> list[tuple[str, int]]:
@@ -135,6 +140,8 @@ class ServedFolder:
         self._destination.note_work_in_place()  # calls on the caller's device use the folder itself
         self._reader: FolderSnapshot | None = None
         self._names: ListedNames | None = None
+        system = self._stand_in.traits.system if self._stand_in else SYSTEM.name
+        self._tools = CallerTools(system, partial(shutil.which, path=environment.get("PATH")))
 
     def answer(self, query: FolderQuery, item: int | None = None) -> FolderAnswer:
         """Answer the query of an item's call. This never raises."""
@@ -172,8 +179,8 @@ class ServedFolder:
             raise NotPortableError(f"needs more than {size_text(limit)} or {LISTED_FILES_MAX:,} files")
         program = needs.program if shutil.which(needs.program, path=self._environment.get("PATH")) else ""
         orders = {os.fsencode(path): self._list_in_order(path, entries) for path in listed}
-        append_only = list(map(os.fsencode, needs.append_only))
-        return FolderAnswer(entries, program=program, append_only=append_only, orders=orders)
+        append_only, like = list(map(os.fsencode, needs.append_only)), self._tools.find_like(needs.calls)
+        return FolderAnswer(entries, program=program, append_only=append_only, orders=orders, like=like)
 
     def _list_in_order(self, folder: str, entries: Entries) -> list[bytes]:
         prefix = b"" if folder == "." else os.fsencode(folder) + b"/"

@@ -32,6 +32,8 @@ SHORT_SUITE = (
     "tests/test_whole_files.py",
     "tests/client/test_windows_conventions.py",
     "tests/workspace/test_copies_across_systems.py",
+    "tests/workspace/test_sent_folders.py",
+    "tests/programs/test_differing_tools.py",
     "tests/bench/test_load.py",
     "tests/peer/exec/test_shared_memory.py",
     "tests/peer/trust/test_trust_keys.py",

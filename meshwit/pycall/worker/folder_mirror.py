@@ -24,6 +24,7 @@ from meshwit.pycall.folder_queries import CallQuery, Conclude
 from meshwit.pycall.local_connection import LocalConnection
 from meshwit.pycall.served_folder import Commit, Describe, FolderAnswer, FolderQuery, Read, Spell
 from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
+from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
 from meshwit.workspace.entries import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
@@ -149,6 +150,8 @@ class FolderMirror:
         answer = self._access.ask(query)
         if answer.program and not shutil.which(answer.program):
             raise ValueError(f"{answer.program} is not installed")
+        if not answer.like.admits(SYSTEM.name):
+            raise ValueError(answer.like.describe_refusal(SYSTEM.name))
         if self._tails & answer.entries.keys():
             raise ValueError("it uses a file after appending to it")
         self._appended.update(answer.append_only)
