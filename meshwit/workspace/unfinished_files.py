@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -21,18 +22,23 @@ from meshwit.files.kept_folders import SAVED_COMMANDS
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.journal_folders import folder_key, undo_folder
 from meshwit.workspace.commits.validation import Attempt, Discard
-from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, describe_status
+from meshwit.workspace.entries import ABSENT_ENTRY, Entries, EntryKind, PathEntry, describe_status
 from meshwit.workspace.paths import display_path, parents, status_of
 
 _FOLDER: Final = "unfinished"
 
 
 class _LeftPath(msgspec.Struct, frozen=True, array_like=True):
-    """A path as a run has left it. If that run `has_failed`, it is recorded, and not every resuming job repeats it."""
+    """A path as a run has left it.
+
+    Attributes:
+        failed_run: identifies that run if it has ended as a failure, which not every resuming job repeats. It is empty
+            if the run was interrupted.
+    """
 
     path: bytes
     version: tuple[int, int, int, int]
-    has_failed: bool
+    failed_run: bytes
 
 
 class _LeftByJob(msgspec.Struct, frozen=True):
@@ -52,24 +58,41 @@ class UnfinishedFiles:
         self._folder = folder
         self._file = undo_folder() / _FOLDER / f"{folder_key(folder)}.{job}"
         self._left = _LeftByJob(job, [os.path.realpath(path) for path in records], [])
+        self._earlier_runs: set[bytes] = set()
+        self._lock = threading.Lock()
 
-    def add(self, paths: Iterable[bytes], *, has_failed: bool) -> None:
-        """Note files and folders of a run that was interrupted, or else `has_failed` by a timeout or a signal."""
-        found = [_LeftPath(path, self._describe(path), has_failed) for path in paths]
-        if found:
-            self._left.paths.extend(found)
-            self._store()
+    def add(self, created: Iterable[tuple[bytes, PathEntry]], failed_run: bytes) -> None:
+        """Note files and folders of a run that was interrupted, or else has failed by a timeout or a signal."""
+        if found := [_LeftPath(path, entry.version, failed_run) for path, entry in created]:
+            with self._lock:
+                self._left.paths.extend(found)
+                self._store()
 
     def forget_earlier(self) -> None:
         """Let a job that starts afresh take over the records. Its runs may build on what they find."""
         for file, _ in self._list_earlier():
             file.unlink(missing_ok=True)
 
-    def set_aside(self, destination: Destination, *, repeats_failed: bool) -> list[str]:
-        """Delete what earlier jobs have left, unless it has changed since. Returns the names of the files."""
+    def continue_earlier(self) -> None:
+        """Let a resuming job take over what earlier jobs have noted."""
         earlier = dict(self._list_earlier())
-        noted = [left for job in earlier.values() for left in job.paths]
-        due = {left.path: left.version for left in noted if repeats_failed or not left.has_failed}
+        self._left.paths.extend(left for job in earlier.values() for left in job.paths)
+        self._earlier_runs = {left.failed_run for left in self._left.paths}
+        self._store()
+        for file in earlier.keys() - {self._file}:
+            file.unlink(missing_ok=True)
+
+    def set_aside(self, destination: Destination, failed_run: bytes = b"") -> list[str]:
+        """Delete what a failed run has left, or else the interrupted ones, unless it has changed since.
+
+        Returns:
+            The names of the files.
+        """
+        if failed_run not in self._earlier_runs:
+            return []
+        self._earlier_runs.remove(failed_run)
+        with self._lock:
+            due = {left.path: left.version for left in self._left.paths if left.failed_run == failed_run}
         seen: Entries = {}
         for path in sorted(due, reverse=True):  # a folder comes after its contents
             entry = describe_status(status_of(file := self._folder / os.fsdecode(path)))
@@ -80,11 +103,9 @@ class UnfinishedFiles:
                 seen[path] = entry
         if seen:
             self._delete(seen, destination)
-        self._left.paths.extend(left for left in noted if left.path not in due)
-        if self._left.paths:
+        with self._lock:
+            self._left.paths[:] = [left for left in self._left.paths if left.failed_run != failed_run]
             self._store()
-        for file in earlier.keys() - ({self._file} if self._left.paths else set()):
-            file.unlink(missing_ok=True)
         return [display_path(path) for path in sorted(seen) if seen[path].kind is not EntryKind.FOLDER]
 
     def _delete(self, entries: Entries, destination: Destination) -> None:
@@ -94,9 +115,6 @@ class UnfinishedFiles:
         if isinstance(outcome, Discard):
             raise ValueError(f"the files of unfinished runs cannot be set aside: the job {outcome.detail}")
 
-    def _describe(self, path: bytes) -> tuple[int, int, int, int]:
-        return describe_status(status_of(self._folder / os.fsdecode(path))).version
-
     def _list_earlier(self) -> Iterator[tuple[Path, _LeftByJob]]:
         for file in list(self._file.parent.glob(f"{folder_key(self._folder)}.*")):
             with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
@@ -105,6 +123,9 @@ class UnfinishedFiles:
                     yield file, left
 
     def _store(self) -> None:
+        if not self._left.paths:
+            self._file.unlink(missing_ok=True)
+            return
         if not self._file.exists():
             self._file.parent.mkdir(0o700, parents=True, exist_ok=True)
             for other in self._file.parent.iterdir():  # most jobs are never resumed

@@ -90,11 +90,12 @@ def test_unused_objects_that_cannot_be_sent_are_left_out():
     assert pickle.loads(subprocess.check_output([sys.executable, "-c", SEND.format(UNUSED_OBJECTS)]))() == (3, 2)
 
 
-def test_modified_local_module_object_is_preserved(tmp_path):
-    (tmp_path / "conf.py").write_text("class Model: weight = 1\nmodel = Model()")
-    source = "from conf import model\nmodel.weight, model.lock = 5, unrelated\ncheck = lambda: model.weight"
-    done = subprocess.run([sys.executable, "-c", SEND.format(source)], cwd=tmp_path, capture_output=True)
-    assert b"cannot pickle" in done.stderr
+def test_trying_to_copy_an_imported_object_does_not_run_its_finalizer(tmp_path):
+    finalizer = "def __del__(self, open=open): open('released', 'w')"
+    (tmp_path / "conf.py").write_text(f"class Store:\n    {finalizer}\nstores = [Store()]")
+    source = "import atexit, os\nfrom conf import stores\ncheck = lambda: stores\natexit.register(os._exit, 0)"
+    subprocess.run([sys.executable, "-c", SEND.format(source)], cwd=tmp_path, capture_output=True, check=True)
+    assert not (tmp_path / "released").exists()
 
 
 def test_an_exit_is_a_task_error_for_callers_of_every_release():

@@ -99,3 +99,21 @@ def test_the_files_of_another_job_stay(alone):
     left = alone.files()
     alone("each --resume --joblog ../other true ::: a b")
     assert alone.files() == left
+
+
+def test_the_files_of_a_failed_run_that_is_not_repeated_stay(alone):
+    write_step(alone, REFUSES.replace("pause $1", '[ -z "$PAUSES" ] || kill -9 0'))
+    alone(f"export PAUSES=1; {LOGGED}", code=2)
+    alone(LOGGED.replace("each", "each --resume-failed").removesuffix(" b"))
+    assert alone("cat a.out b.out").stdout.split() == ["half", "whole", "half"]
+
+
+def test_a_file_that_other_runs_have_extended_stays(alone):
+    """The first try of `a` creates the file, and its second try ends only when `b` has added to it."""
+    await_b = f"until grep -q b {alone.folder}/all; do sleep 0.1; done"
+    await_a = f"until [ -e {alone.folder}/all ]; do sleep 0.1; done"
+    steps = f'a) [ -n "$PAUSES" ] || exit 0; if [ -e all ]; then {await_b}; else echo head > all; fi; kill -9 0;;'
+    write_step(alone, f"case $1 in {steps} b) {await_a}; echo b >> all;; esac")
+    alone(f"export PAUSES=1; {LOGGED.replace('each', 'each --retries 2')}", code=1)
+    alone(LOGGED.replace("each", "each --resume-failed"))
+    assert alone("cat all").stdout.split() == ["head", "b"]

@@ -17,7 +17,7 @@ from meshwit.client.each.inputs import spread_records
 from meshwit.files.blob_store import BlobStore
 from meshwit.plugins.programs.script_runs import ScriptRun
 from meshwit.programs.messages import RunRequest
-from meshwit.programs.portability.differing_tools import CallerSystem
+from meshwit.programs.portability.differing_tools import CallerTools
 from meshwit.programs.process import run_process, shell_arguments
 from meshwit.programs.recorded_commands import CommandPlan
 from meshwit.programs.run_host import RunHost, check_device
@@ -96,7 +96,7 @@ def test_a_script_from_windows_names_its_files_for_any_device(tmp_path):
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub" / "a.txt").touch()
     folder = CallerFolder(tmp_path, BlobStore(tmp_path / "blobs"), {})
-    folder.system = CallerSystem("windows", shutil.which)
+    folder.system = CallerTools("windows", shutil.which)
     command, _, _ = ScriptRun("x {1} {2/.} {3}", [r"sub\a.txt", r"new\b.txt", r"\d+"]).expand(folder)
     assert shlex.split(command) == ["x", "sub/a.txt", "b", r"\d+"]
 

@@ -21,7 +21,7 @@ KEPT = ".meshwit-undo"
 LINES = ("Müller;5€", "café;7", "naïve;11", "plain;2")
 
 IMPORTS = """
-import csv, fnmatch, glob, gzip, hashlib, io, json, os, shutil, sys, tarfile, tempfile, time, zipfile
+import csv, fnmatch, glob, gzip, hashlib, io, json, os, shutil, subprocess, sys, tarfile, tempfile, time, zipfile
 from os import listdir
 from os.path import exists, getsize, join
 from pathlib import Path, PurePath
@@ -66,6 +66,11 @@ STEPS = (
     "Path(out + '.part').write_bytes(b'new\\r\\n\\x1a'); os.replace(out + '.part', out + '.old')",
     "os.remove(out + '.stale'); yield exists(out + '.stale')",
     "os.rename(out + '.pic', out + '.PIC'); yield exists(out + '.pic'), getsize(out + '.PIC')",
+    "try: os.rename(out + '.first', out + '.second')\n    except FileExistsError: yield 'taken'",
+    "os.makedirs(out + '.d'); yield shutil.copy2(path, out + '.d'), json.dumps([Path(path)], default=str)",
+    "yield shutil.copytree(join('data', 'Sub dir'), out + '.tree'), os.fspath(Path(path))",
+    "yield subprocess.check_output([sys.executable, 'tool.py', 'plain', str(path), out + '.sub'])",
+    "with zipfile.ZipFile(io.BytesIO(), 'w') as packed: packed.writestr(out, b''); yield packed.namelist()",
     "os.remove(out + '.bak'); Path(out + '.BAK').write_text('é')",
 )
 WINDOWS_STEPS = (
@@ -161,7 +166,7 @@ def build(seed: int, folder: Path, kind: str = "", pause_s: float = 0.0) -> Case
     for path in (*inputs, "data/Sub dir/deep.CSV", "data/Sub dir/Deeper.csv", "settings.ini", ".hidden"):
         (folder / path).write_text("".join(f"{line}\n" for line in chance.choices(LINES, k=3)))
     for stem in stems:
-        for ending in (".old", ".stale", ".log", ".pic", ".bak"):
+        for ending in (".old", ".stale", ".log", ".pic", ".bak", ".first", ".second"):
             (folder / "out" / (stem + ending)).write_bytes(chance.randbytes(20) + b"\r\n")
     for stem in STEMS:
         place = chance.choice(("Bilder", "Bilder/Früher"))

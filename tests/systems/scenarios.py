@@ -190,6 +190,48 @@ subprocess.run([sys.executable, "-m", "meshwit", "each", *words], check=True)
         assert not file.stat().st_mode & 0o002
 
 
+@pytest.mark.skipif(os.environ["MESHWIT_TEST_GUEST"] != "windows", reason="it is about Windows")
+def test_a_call_leaves_windows_only_if_it_would_lose_permissions(pair):
+    printed = pair[0].execute("""
+import configparser, os, shutil, meshwit
+from pathlib import Path
+
+def probe_kernel():
+    return configparser.ConfigParser().read("/sys/none")
+
+os.makedirs("modes")
+os.chdir("modes")
+for name, mode in ("plain", 0o644), ("tool", 0o755), ("secret", 0o600):
+    Path(name).touch(mode)
+calls = [(shutil.copy, name, name + "2") for name in ("plain", "tool", "secret")]
+for call in (*calls, (os.chmod, "plain", 0o600), (probe_kernel,)):
+    with meshwit.Executor(requires="not home") as executor:
+        print(executor.submit(*call).exception())
+""")
+    assert ["permissions" in line for line in printed.splitlines()] == [False, True, True, True, False], printed
+    assert printed.count("None") == 2, printed
+
+
+@pytest.mark.skipif(os.environ["MESHWIT_TEST_GUEST"] != "windows", reason="it is about Windows")
+def test_programs_get_the_paths_of_windows_but_no_altered_text(guest):
+    printed = guest.execute(r"""
+import os, subprocess, sys, meshwit
+
+def show(word):
+    code = "import os, sys; print(os.path.exists(sys.argv[1]), sys.argv[1])"
+    return subprocess.check_output([sys.executable, "-c", code, word], text=True).strip()
+
+os.makedirs("words/lr=1 a")
+os.chdir("words")
+open("lr=1 a/b", "w").close()
+for word in r"lr=1 a\b", r"--out=lr=1 a\new.txt", r".\d+", r"lr=1 a\.csv$":
+    with meshwit.Executor(requires="not home") as executor:
+        called = executor.submit(show, word)
+        print("refused" if called.exception() else called.result())
+""")
+    assert printed.splitlines() == ["True lr=1 a/b", "False --out=lr=1 a/new.txt", "refused", "refused"]
+
+
 @from_each_side
 def test_a_job_runs_on_both(pair, order, tmp_path):
     leader, other = pair[::order]

@@ -44,6 +44,7 @@ from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.commits.destination import CompletionRecord
 from meshwit.workspace.commits.journal import recover
 from meshwit.workspace.commits.journal_folders import lock_path
+from meshwit.workspace.entries import PathEntry
 from meshwit.workspace.unfinished_files import UnfinishedFiles
 
 PIPED_RUNS_MAX: Final = 100_000
@@ -241,14 +242,22 @@ class CommandJob:
         if not (records or self._saved):
             return
         unfinished = UnfinishedFiles(Path.cwd(), destination.job, records)
-        if not (self._resumes or self._is_continued):
-            unfinished.forget_earlier()
-        elif names := unfinished.set_aside(destination, repeats_failed=self._is_continued or self.output.resume_failed):
-            print_message(f"set aside what unfinished runs had left: {list_some(names)}")
 
-        def note(paths: Sequence[bytes], has_failed: bool) -> None:
+        def set_aside(run: RunInput | None) -> bool:
+            if names := unfinished.set_aside(destination, run.key if run else b""):
+                print_message(f"set aside what unfinished runs had left: {list_some(names)}")
+            return bool(names)
+
+        if self._resumes or self._is_continued:
+            unfinished.continue_earlier()
+            set_aside(None)
+            runner.make_way = set_aside
+        else:
+            unfinished.forget_earlier()
+
+        def note(created: Sequence[tuple[bytes, PathEntry]], failed: RunInput | None) -> None:
             try:
-                unfinished.add(paths, has_failed=has_failed)
+                unfinished.add(created, failed.key if failed else b"")
             except OSError as reason:
                 print_message(
                     f"delete the files of unfinished runs before you resume, since they cannot be noted: {reason}"

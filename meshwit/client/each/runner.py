@@ -24,6 +24,7 @@ files of such a run waits in `_held` until that run is settled, which also shows
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import heapq
 import os
 import queue
@@ -54,6 +55,7 @@ from meshwit.programs.templates import Inputs, Template
 from meshwit.workspace.commits.destination import NO_RECORD, CompletionRecord, Destination
 from meshwit.workspace.commits.recovery import recovery_after_kill
 from meshwit.workspace.commits.rerun_placement import RunCourse, RunPlace
+from meshwit.workspace.entries import PathEntry
 
 AHEAD_PER_SLOT: Final = 64
 """Runs submitted ahead. Fewer leave slots idle between short runs; more read files long before they are needed."""
@@ -78,6 +80,11 @@ class RunInput(NamedTuple):
         """Its name in the job's list of items."""
         text = " ".join(self.values) or (f"{len(self.stdin):,} bytes of stdin" if self.stdin else "")
         return ItemLabel(1, self.number, describe_input(text))
+
+    @property
+    def key(self) -> bytes:
+        """Identifies it in a job that resumes this one. Its number may differ there."""
+        return hashlib.sha256(os.fsencode("\0".join(self.values)) + b"\0" + self.stdin).digest()[:16]
 
 
 class EndedRun(NamedTuple):
@@ -136,7 +143,8 @@ class Runner:
         notices: what the user should know about the job.
         on_start, on_retry: called with each attempt before it is submitted, and with each failed try but the last.
         on_submit: called afterwards with the run's number and the attempt's future.
-        on_unfinished: called with the paths that a run has created without finishing, and whether it counts as failed.
+        on_unfinished: called with what runs have created without finishing, and with the run if it counts as failed.
+        make_way: called before each attempt. It returns whether it has changed the folder.
     """
 
     def __init__(self, plan: EachPlan, streams: RunStreams, halting: Halting) -> None:
@@ -144,7 +152,8 @@ class Runner:
         self.on_start: Callable[[EndedRun], None] = lambda _: None
         self.on_retry: Callable[[EndedRun], None] = lambda _: None
         self.on_submit: Callable[[int, Future[Any]], None] = lambda *_: None
-        self.on_unfinished: Callable[[Sequence[bytes], bool], None] = lambda *_: None
+        self.on_unfinished: Callable[[Sequence[tuple[bytes, PathEntry]], RunInput | None], None] = lambda *_: None
+        self.make_way: Callable[[RunInput], bool] = lambda _: False
         self._plan, self._streams, self._halting = plan, streams, halting
         self._live = list(map(plan.template.with_text, plan.options.live))
         self._folder, self._main = streams.folder, streams.stream(at_home=plan.options.in_place)
@@ -161,7 +170,7 @@ class Runner:
         self._waiting_to_be_alone: deque[_Try] = deque()
         self._held: list[tuple[_Try, Future[Any]]] = []
         self._is_stopping = False
-        self._created: defaultdict[int, list[bytes]] = defaultdict(list)
+        self._created: defaultdict[int, list[tuple[bytes, PathEntry]]] = defaultdict(list)
         """What the unfinished tries of each open run have created."""
 
     @property
@@ -190,7 +199,7 @@ class Runner:
                 self._streams.end(cancel=bool(self._open))
                 if any(one.prepared and one.prepared.is_private for one in self._open.values()):
                     self.notices.leftovers += self._driver.collect_leftovers()
-                self.on_unfinished([*chain(*self._created.values()), *self._take_created()], False)
+                self.on_unfinished([*chain(*self._created.values()), *self._take_created()], None)
         if input_error:
             raise input_error
 
@@ -255,6 +264,8 @@ class Runner:
         plan, run = self._plan, one.run
         future: Future[Any]
         try:
+            if self.make_way(run):
+                self._folder.refresh()
             inputs = Inputs(run.values, run.number, one.slot)
             one = one._replace(command=plan.template.command(inputs, os.path.lexists))
             options = plan.options._replace(live=[path.text(inputs) for path in self._live])
@@ -353,14 +364,14 @@ class Runner:
             return reason
         return None
 
-    def _take_created(self) -> list[bytes]:
+    def _take_created(self) -> list[tuple[bytes, PathEntry]]:
         created, self.destination.unfinished = self.destination.unfinished, []
         return created
 
     def _end(self, one: _Try, settled: SettledRun) -> None:
         reply, created = settled.reply, self._created.pop(one.order, [])
         if reply.timed_out or reply.signal:
-            self.on_unfinished(created, True)
+            self.on_unfinished(created, one.run)
         if self._plan.jobs == 1 and (reply.changes or reply.why_in_place or (one.prepared and one.prepared.in_place)):
             self._folder.refresh()
             self._settlement.destination.begin_next_round()

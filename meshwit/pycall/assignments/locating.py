@@ -24,6 +24,8 @@ _SENT_OTHERWISE: Final = {
     "warnings": ("filters",),
 }
 """These follow a call as settings of the process, or act in the caller on what a call prints, returns or raises."""
+_OF_DEVICE: Final = {"tempfile": ("tempdir",), "pathlib": ("PosixPath", "WindowsPath")}
+"""These describe the caller's device or system, so every worker keeps its own."""
 _OF_IMPORTS: Final = (("meta_path",), ("path_hooks",), ("modules", Opaque.KEY))
 """The paths in `sys` that would replace what a worker process needs for its own imports."""
 
@@ -71,6 +73,8 @@ def locate(path: NamePath, is_followed: Callable[[str, NamePath], bool]) -> Pack
     if is_followed(module, tuple(steps)):
         module, steps[0] = _split_name(find_export(holder)) or (MAIN, "")
     if module.partition(".")[0] in (MAIN, "meshwit") or _is_sent_otherwise(module, steps[0], holder):
+        return None
+    if steps[0] in _OF_DEVICE.get(module, ()):
         return None
     text = module + "".join(map(_format_step, steps))
     if module == "sys" and any(tuple(steps[: len(path)]) == path for path in _OF_IMPORTS):

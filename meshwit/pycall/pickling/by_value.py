@@ -187,7 +187,11 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
         is_round_trip = False
         """Nothing is replaced by its name then, or the copy of an object could share parts with the original."""
 
+        has_finalizer = False
+
         def reducer_override(self, value: Any) -> Any:
+            if self.is_round_trip and hasattr(type(value), "__del__"):
+                self.has_finalizer = True
             if self.is_trial and isinstance(value, io.TextIOBase):
                 raise pickle.PicklingError("an open file")
             if name := find_module_name(value):
@@ -243,6 +247,8 @@ def pickler_class(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> An
             trial = Pickler(file, protocol=5, buffer_callback=buffers.append)
             trial.is_trial = trial.is_round_trip = True
             trial.dump(value)
+            if trial.has_finalizer:  # discarding the copy could release what the original owns, such as a file
+                return value
             return pickle.loads(file.getvalue(), buffers=buffers)
 
     def is_copyable(value: object, bytes_max: int = sys.maxsize) -> bool:

@@ -25,13 +25,16 @@ from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
 from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.system import SYSTEM
 from meshwit.workspace.copies.folder_copy import Workspace
-from meshwit.workspace.entries import Completeness
+from meshwit.workspace.entries import Completeness, EntryKind
 from meshwit.workspace.listed_names import sort_like
 from meshwit.workspace.paths import check_inside, ignores_case
 
 _WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
 _LOOKING: Final = frozenset({"", "os.listdir", "os.scandir"})
 _WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
+_COPYING_MODES: Final = frozenset({"shutil.copymode", "shutil.copystat", "_winapi.CopyFile2"})
+_MODES_OF_WINDOWS: Final = frozenset({0o444, 0o555, 0o666, 0o777})
+"""What `os.stat` reports there, and so what a copy of an ordinary file is given."""
 _NOT_MIRRORED: Final = {
     "sqlite3.connect": "it is a database",
     "os.chdir": "it becomes the current folder",
@@ -100,6 +103,7 @@ class FileAccesses:
                 self._open(mirror, name, arguments[2])
             else:
                 mirror.need(name)
+                self._check_mode(name, event, arguments)
 
     def spell(self, path: str) -> str:
         """A relative path as the copy spells the file that it means."""
@@ -117,9 +121,13 @@ class FileAccesses:
     def start(self, words: list[str], folder: str) -> None:
         """Prepare for a program that starts in a relative folder. Its absolute paths have been checked."""
         is_shell = len(words) >= 3 and words[1] == "-c" and os.path.basename(words[0]) in ("sh", "bash")
-        if is_shell and self.system and self.system.is_windows and not _means_the_same_to_cmd(words[2]):
-            raise ValueError("its command is written for the shell of Windows")
-        command = shlex.join("true" if os.path.isabs(each) else each for each in words)
+        meets_cmd = SYSTEM.name == "windows" or (self.system and self.system.is_windows)
+        if is_shell and meets_cmd and not _means_the_same_to_cmd(words[2]):
+            raise ValueError("the shells of Windows and of other systems read its command differently")
+        if meets_cmd and SYSTEM.name != "windows" and (word := next((each for each in words if "\\" in each), "")):
+            raise ValueError(f"{word[:100]} may be a path of Windows")
+        command = shlex.join("true" if os.path.isabs(each) else each.replace(os.sep, "/") for each in words)
+        folder = folder.replace(os.sep, "/")
         command = (words[2] if is_shell else command).replace(sys.executable, "true")
         command = command.replace(os.fspath(self._workspace.folder), ".")
         with self._use_mirror() as mirror:
@@ -160,6 +168,19 @@ class FileAccesses:
                     mirror.finish(commit=commit, has_raised=has_raised)
         finally:
             self._mirror = None
+
+    def _check_mode(self, name: bytes, event: str, arguments: tuple[Any, ...]) -> None:
+        """Refuse to set or copy permissions that the caller's disk would keep, and that this one cannot."""
+        if SYSTEM.name != "windows" or self.system is None or self.system.is_windows:
+            return
+        if event == "os.chmod":
+            is_lost = arguments[1] & 0o777 not in _MODES_OF_WINDOWS
+        elif event in _COPYING_MODES and (entry := self._workspace.entry(name)).kind is not EntryKind.ABSENT:
+            is_lost = not entry.mode & 0o044 or (entry.kind is EntryKind.FILE and bool(entry.mode & 0o111))
+        else:
+            return
+        if is_lost:
+            raise ValueError("Windows cannot keep its permissions")
 
     def _open(self, mirror: FolderMirror, name: bytes, flags: int) -> None:
         if flags & os.O_APPEND and flags & os.O_WRONLY:

@@ -14,6 +14,7 @@ temporary files. Libraries that bypass Python are detected if listed in `native_
 from __future__ import annotations
 
 import os
+import re
 import site
 import sys
 import tempfile
@@ -88,9 +89,10 @@ _PATHS_IN: Final[dict[str, int]] = {
 }
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
+_COPYING_MODES: Final = ("shutil.copymode", "shutil.copystat")
 PROGRAM_EVENTS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _COORDINATING: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
-_READS: Final = _LISTS | {"", "os.chdir", "os.fwalk"}
+_READS: Final = _LISTS | {*_COPYING_MODES, "", "os.chdir", "os.fwalk"}
 _WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
 """User data folders that no package uses internally."""
@@ -249,6 +251,10 @@ class ForeignFiles:
             self._refuse(_file_reason(f"{target}: it replaces a file whose name has another letter case"))
         return os.path.join(folder, written) if written else spelled
 
+    def is_callers(self, path: str) -> bool:
+        """Whether the running call means a path in its caller's folder."""
+        return not self.is_busy and self._find_callers(self._to_device(path)) is not None
+
     def sort_listing(self, path: str, names: Sequence[str]) -> list[str] | None:
         """The names in a folder, in the order of the caller's disk; None for a folder of this device."""
         found = None if self.is_busy else self._find_callers(path)
@@ -360,7 +366,8 @@ class ForeignFiles:
         else:
             words = ["sh", "-c", arguments[0]] if event == "os.system" else arguments[1]
         try:
-            if not (files and folder and isinstance(words, list | tuple)) or event == "os.exec" or os.sep != "/":
+            words = _split_command_line(words) if isinstance(words, str) else words
+            if not (files and folder and isinstance(words, list | tuple)) or event == "os.exec":
                 raise ValueError("it would find the files of another device")
             words = [os.fsdecode(each) for each in words]
             for path in filter(os.path.isabs, words):
@@ -385,6 +392,8 @@ class ForeignFiles:
         if event in _PATHS_IN:
             for path in arguments[: _PATHS_IN[event]]:
                 self._check("." if path is None else path, event, arguments)
+        elif event in _COPYING_MODES:
+            self._check(arguments[0], event, arguments)
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
         elif event in PROGRAM_EVENTS and not self._is_initializing and not asks_for_itself():
@@ -448,6 +457,8 @@ class ForeignFiles:
         lists = event in _LISTS
         if path == str(self._refusal_file):
             return False
+        if path.startswith(("/proc/", "/sys/")) and not self._is_asked_by_program():  # pandas does so on Windows too
+            return False
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
         inside = os.path.join(full, "")
         if inside.startswith(self._folder):
@@ -494,6 +505,13 @@ class ForeignFiles:
         except OSError:
             return False
         return True
+
+
+def _split_command_line(line: str) -> list[str]:
+    """The words of a command on Windows, which is one string, as far as they name files. A shell is called `sh`."""
+    if shell := re.fullmatch(r'(?i).*\bcmd(?:\.exe)?"? /c (.*)', line, re.DOTALL):
+        return ["sh", "-c", shell[1].removeprefix('"').removesuffix('"')]
+    return [word.replace('"', "") for word in re.findall(r'(?:"[^"]*"|[^\s"])+', line.replace('\\"', ""))]
 
 
 def _is_no_file(path: str) -> bool:

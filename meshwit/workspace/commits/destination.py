@@ -108,7 +108,8 @@ class Destination:
     Attributes:
         job, title: name the journal, which is created at the first change.
         kept_files: how many files have been replaced or deleted.
-        unfinished: the files and folders that unfinished attempts have created. Its reader empties it.
+        unfinished: the files and folders that unfinished attempts have created, as they were then. Its reader
+            empties it.
         syncs_at_once: new files are durable when `apply` returns. A job needs this if it would not repeat a task
             whose files a power cut has destroyed, because it has no `CompletionRecord` for recovery to remove.
     """
@@ -119,7 +120,7 @@ class Destination:
         self._journal: FolderJournal | None = None
         self._lock = threading.Lock()
         self._written: set[bytes] = set()
-        self.unfinished: list[bytes] = []
+        self.unfinished: list[tuple[bytes, PathEntry]] = []
         self._job_changes = JobChanges(folder, job)
         self._unpruned_bytes = 0
         self._has_work_in_place = self._has_job_log = self.syncs_at_once = False
@@ -254,8 +255,11 @@ class Destination:
         self._written.update(path for path, action in verdict.actions.items() if action in _WRITES)
         kept = [step.path for step in plan.transaction.taken if not step.is_moved]
         if not attempt.is_finished:
-            self.unfinished += [path for path, _ in plan.transaction.made_folders]
-            self.unfinished += [file.path for file in plan.staged if not file.is_append and file.path not in kept]
+            created = [path for path, _ in plan.transaction.made_folders]
+            created += [file.path for file in plan.staged if not file.is_append and file.path not in kept]
+            self.unfinished += [
+                (path, describe_status(status_of(self._folder / os.fsdecode(path)))) for path in created
+            ]
         self.kept_files += len(set(kept) - attempt.tool_state)
         self._unpruned_bytes += sum(current[path].entry.size for path in kept if path in current)
         return AppliedAttempt(verdict, plan.conflicts + notes, [step.path for step in plan.transaction.placed], edits)

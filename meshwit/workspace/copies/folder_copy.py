@@ -218,11 +218,13 @@ class Workspace:
         """What has been laid out."""
         return {path: laid.entry for path, laid in self._placed.items()}
 
+    def entry(self, path: bytes) -> PathEntry:
+        """What has been laid out at one path."""
+        return laid.entry if (laid := self._placed.get(path)) else PathEntry(EntryKind.ABSENT)
+
     def outdated(self, entries: Entries) -> Entries:
         """Return the entries that differ from the copy, except where the running task has changed it."""
-        absent = PathEntry(EntryKind.ABSENT)
-        have = {path: laid.entry if (laid := self._placed.get(path)) else absent for path in entries}
-        other = (path for path, entry in entries.items() if have[path].version != entry.version)
+        other = (path for path, entry in entries.items() if self.entry(path).version != entry.version)
         return {path: entries[path] for path in other if not self._is_changed(path)}
 
     def update(self, entries: Entries) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import glob
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,8 +17,11 @@ from meshwit.pycall.worker.conventions.replacement import Function, replace, rep
 
 _WITH_PATH: Final = (
     *("stat", "lstat", "access", "open", "readlink", "chdir", "chmod", "chown", "utime", "truncate"),
-    *("mkdir", "rmdir", "remove", "unlink"),
+    *("mkdir", "rmdir", "remove", "unlink", "mkfifo", "statvfs", "pathconf", "lchmod", "lchown", "chflags", "lchflags"),
+    *("listxattr", "getxattr", "setxattr", "removexattr"),
 )
+_NOT_IN_PATHS: Final = re.compile(r'[\0-\x1f:"*?<>|]')
+_OUTPUT_NAME: Final = re.compile(r"[^.].*\.\w+")
 _WITH_TWO_PATHS: Final = ("rename", "replace", "link")
 
 
@@ -60,15 +65,37 @@ def spell_paths(spell: Callable[[str], str], spell_target: Callable[[str, str], 
     _spell_words(adapt)
 
 
+def follow_renames(is_callers: Callable[[str], bool], *, is_for_windows: bool) -> None:
+    """In the caller's folder, let `os.rename` replace an existing file unless the caller is on Windows."""
+
+    def wrap(original: Function) -> Function:
+        def rename(src: Any, dst: Any, **named: Any) -> Any:
+            if named or not is_callers(os.fsdecode(dst)):
+                return original(src, dst, **named)
+            if is_for_windows and os.path.lexists(dst) and not os.path.samestat(os.lstat(src), os.lstat(dst)):
+                raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), src, None, dst)
+            return os.replace(src, dst)
+
+        return rename
+
+    replace(os, "rename", wrap)
+
+
 def _spell_words(adapt: Function) -> None:
-    """Adapt the paths that a program gets. A word counts as one if it starts with an existing folder."""
+    """Adapt the paths that a program gets. The guard refuses a word that keeps a backslash, since it may be either."""
     initialize: Function = subprocess.Popen.__init__
 
+    def is_path(text: str) -> bool:
+        folder, _, name = text.replace("\\", "/").rpartition("/")
+        if not folder or _NOT_IN_PATHS.search(text):
+            return False
+        return os.path.isdir(folder) and (bool(_OUTPUT_NAME.fullmatch(name)) or os.path.lexists(text))
+
     def adapt_word(word: Any) -> Any:
-        option, equals, text = word.rpartition("=") if isinstance(word, str) else ("", "", "")
-        first, separator, _ = text.replace("\\", "/").partition("/")
-        is_path = separator and first != ".." and not set(first) & set(' :"*?<>|') and os.path.isdir(first or "/")
-        return option + equals + adapt(text) if is_path and not text.startswith("/") else word
+        if not isinstance(word, str) or "\\" not in word:
+            return word
+        option, equals, value = word.partition("=") if word.startswith("-") else ("", "", word)
+        return option + equals + adapt(value) if is_path(value) else word
 
     @wraps(initialize)
     def start(process: Any, args: Any, *arguments: Any, cwd: Any = None, **named: Any) -> None:

@@ -12,7 +12,9 @@ import importlib
 import ntpath
 import os
 import posixpath
+import shutil
 import sys
+import zipfile
 from functools import partial
 from pathlib import Path
 from types import FrameType, ModuleType, SimpleNamespace
@@ -30,8 +32,8 @@ _COMPUTING: Final = (
 )
 """The functions of `os.path` that look only at their arguments."""
 _LOCATING: Final = ("abspath", "realpath", "relpath")
-_PASSING_ON: Final = frozenset({"os", "glob", "fnmatch"})
-"""Modules that build paths for whoever has called them."""
+_PASSING_ON: Final = frozenset({"os", "glob", "fnmatch", "csv", "json", "json.encoder", "logging"})
+"""Modules that build or print paths for whoever has called them."""
 _CALLING: Final = frozenset(
     {
         "meshwit.plugins.python",
@@ -106,9 +108,24 @@ def install() -> None:
     for name in _LOCATING:
         replace(paths, name, _wrap_locating, "os.path")
     replace(paths, "expanduser", _wrap_expanduser, "os.path")
+    replace(os, "fspath", _wrap_fspath)
+    for name in ("copy", "copy2", "move"):
+        replace(shutil, name, _wrap_placing)
+    _adapt_zip_names()
     vars(fnmatch)["os"] = SimpleNamespace(path=CALLER_PATHS)  # its `normcase` decides whether patterns ignore case
     vars(os)["path"] = sys.modules["os.path"] = paths
     os.__class__ = _SeparatorModule
+
+
+def _adapt_zip_names() -> None:
+    """An archive always has `/`, but `zipfile` replaces only the separator of its own system."""
+    initialize: Function = zipfile.ZipInfo.__init__
+
+    def describe(member: zipfile.ZipInfo, filename: Any = "NoName", *arguments: Any, **named: Any) -> None:
+        initialize(member, filename, *arguments, **named)
+        member.filename = to_device(member.filename)
+
+    zipfile.ZipInfo.__init__ = describe  # type: ignore[method-assign,assignment]
 
 
 def _wrap_computing(name: str, on_device: Function) -> Function:
@@ -116,7 +133,7 @@ def _wrap_computing(name: str, on_device: Function) -> Function:
 
     def compute(*arguments: Any, **named: Any) -> Any:
         if is_for_program():
-            given = _map_paths(_as_callers, arguments)
+            given = _map_paths(_to_text, arguments)
             if not any(isinstance(path, str) and is_device_path(path) for path in _flatten(given)):
                 return on_caller(*given, **named)
         return on_device(*_map_paths(to_device, arguments), **named)
@@ -135,14 +152,31 @@ def _wrap_locating(on_device: Function) -> Function:
 def _wrap_expanduser(on_device: Function) -> Function:
     def expanduser(path: Any) -> Any:
         is_unchanged = is_for_program() and os.fspath(path)[:1] not in ("~", b"~")
-        return _as_callers(path) if is_unchanged else on_device(to_device(path))
+        return os.fspath(path) if is_unchanged else on_device(to_device(path))
 
     return expanduser
 
 
-def _as_callers(path: Any) -> Any:
-    if isinstance(path, Path):
-        return to_caller(os.fspath(path))
+def _wrap_fspath(on_device: Function) -> Function:
+    def fspath(path: Any) -> Any:
+        return to_caller(on_device(path)) if isinstance(path, Path) and is_for_program() else on_device(path)
+
+    return fspath
+
+
+def _wrap_placing(on_device: Function) -> Function:
+    """These functions return a path that they have built, if the target is a folder."""
+
+    def place(src: Any, dst: Any, *arguments: Any, **named: Any) -> Any:
+        placed = on_device(src, dst, *arguments, **named)
+        if placed is dst or not (isinstance(placed, str) and is_for_program()):
+            return placed
+        return os.path.join(dst, DEVICE_PATHS.basename(placed))
+
+    return place
+
+
+def _to_text(path: Any) -> Any:
     return os.fspath(path) if isinstance(path, os.PathLike) else path
 
 

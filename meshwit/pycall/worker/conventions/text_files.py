@@ -96,10 +96,10 @@ def _make_wrapper_class(choose_encoding: Function) -> type:
     """A class in place of `io.TextIOWrapper`, through which `gzip.open` and many others handle text."""
 
     class WrapperType(abc.ABCMeta):
-        def __instancecheck__(cls, instance: object) -> bool:
+        def __subclasscheck__(cls, subclass: type) -> bool:
             if cls is TextIOWrapper:
-                return isinstance(instance, _DeviceWrapper | _pyio.TextIOWrapper)
-            return super().__instancecheck__(instance)
+                return issubclass(subclass, _DeviceWrapper | _pyio.TextIOWrapper)
+            return super().__subclasscheck__(subclass)
 
         def __call__(cls, *arguments: Any, **named: Any) -> Any:
             return wrap(*arguments, **named) if cls is TextIOWrapper else super().__call__(*arguments, **named)
