@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import atexit
 import compileall
+import ctypes
 import faulthandler
 import gc
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -24,6 +26,7 @@ pytest_plugins = ["pytester", "tests.portability", "tests.selection", "tests.ski
 
 HANG_S = 900
 """A test that takes longer ends its process with the stacks of all threads. Tests outside CI have no limit."""
+_CLONE_NEWNS = 0x20000
 _STDERR = pytest.StashKey[int]()
 
 
@@ -31,6 +34,13 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
     settings.load_profile("seeded")
     config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
+    _isolate_mounts()
+
+
+def _isolate_mounts() -> None:
+    """Keep out the disks that other test processes mount. A command that sees other files than its peer avoids it."""
+    if sys.platform == "linux" and os.geteuid() == 0 and ctypes.CDLL(None).unshare(_CLONE_NEWNS) == 0:
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
 
 
 def pytest_collection_finish() -> None:

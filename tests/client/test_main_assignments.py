@@ -359,3 +359,22 @@ def test_modules_and_their_objects_are_sent_by_name(folder):
         database.close()
     """
     assert "1.41421356237309504880168872421" in folder.compare(source)[0]
+
+
+def test_what_describes_the_callers_device_is_not_replayed(folder):
+    source = """
+        import os, tempfile
+        tempfile.tempdir = os.getcwd()
+        print(run(lambda _: tempfile.gettempdir() == os.getcwd()))
+    """
+    assert folder.run(source).stdout == "[False, False]\n"
+
+
+def test_an_own_object_that_is_sent_by_name_is_named_in_a_warning(folder):
+    (folder.path / "program" / "conf.py").write_text("import threading, types\nmodel = types.SimpleNamespace(size=1)")
+    source = """
+        from conf import model, threading
+        model.size, model.lock = 5, threading.Lock()
+        run(lambda _: model.size)
+    """
+    assert "conf.model" in folder.run(source).stderr
