@@ -42,6 +42,6 @@ class Conventions:
                 path_objects.install(os.getcwd())
                 separators.install()
                 file_functions.follow_renames(guard.is_callers, is_for_windows=system.is_windows)
-        if (system.is_windows or system.ignores_case) and not self._has_spelling:
+        if (has_other_separator or system.ignores_case) and not self._has_spelling:
             self._has_spelling = True
             file_functions.spell_paths(guard.spell, guard.spell_target)

@@ -49,7 +49,7 @@ def spell_paths(spell: Callable[[str], str], spell_target: Callable[[str, str], 
     def wrap_open(original: Function) -> Function:
         def call(file: Any, *arguments: Any, **named: Any) -> Any:
             opened = original(path := adapt(file), *arguments, **named)
-            if path is not file:
+            if path is not file or isinstance(file, os.PathLike):
                 binary: Any = getattr(opened, "buffer", opened)
                 getattr(binary, "raw", binary).name = os.fspath(file)
             return opened
