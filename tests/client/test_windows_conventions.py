@@ -62,6 +62,7 @@ CASES = {
     "Path('a') == Path('A'), len({Path('a'), Path('A')})": (True, 1),
     "Path('data\\\\b.csv').stem, PurePath('a\\\\b').parts, (Path('a') / 'b\\\\c').name": ("b", ("a", "b"), "c"),
     "os.path.join('a/b', Path('c/d')), posixpath.join('a', 'b'), os.sep": ("a/b\\c\\d", "a/b", "\\"),
+    "{(os.sep, os.path.sep) for _ in range(100)}, os.fspath(Path('a/b'))": ({("\\", "\\")}, "a\\b"),
     "os.path.relpath(os.path.abspath('data\\\\b.csv')), os.path.basename('a\\\\b')": ("data\\b.csv", "b"),
     "os.path.exists(os.path.join(tempfile.mkdtemp(dir=os.getcwd()), '.'))": True,
     "packed(zipfile.ZipFile(io.BytesIO(), 'w'), 'write', 'namelist')": ["data/b.csv"],

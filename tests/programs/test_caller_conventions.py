@@ -46,6 +46,10 @@ IN_ANY_CASE = {
         "return listdir(out), Path(out, 'X').read_text()",
         "(['X'], '2')",
     ),
+    "rename": (
+        "os.rename(out + '.txt', out + '.TXT'); return os.path.exists(out + '.Txt'), len(glob.glob(out + '.T*'))",
+        "(True, 1)",
+    ),
     "remove": ("shutil.rmtree(out.upper() + '.D'); return os.path.exists(out + '.d/f')", "False"),
 }
 

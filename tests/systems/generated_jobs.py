@@ -65,13 +65,16 @@ STEPS = (
     "with tarfile.open(fileobj=io.BytesIO(), mode='w') as packed: packed.add(path); yield packed.getnames()",
     "Path(out + '.part').write_bytes(b'new\\r\\n\\x1a'); os.replace(out + '.part', out + '.old')",
     "os.remove(out + '.stale'); yield exists(out + '.stale')",
-    "os.rename(out + '.pic', out + '.PIC'); yield exists(out + '.pic'), getsize(out + '.PIC')",
     "try: os.rename(out + '.first', out + '.second')\n    except FileExistsError: yield 'taken'",
     "os.makedirs(out + '.d'); yield shutil.copy2(path, out + '.d'), json.dumps([Path(path)], default=str)",
     "yield shutil.copytree(join('data', 'Sub dir'), out + '.tree'), os.fspath(Path(path))",
     "yield subprocess.check_output([sys.executable, 'tool.py', 'plain', str(path), out + '.sub'])",
     "with zipfile.ZipFile(io.BytesIO(), 'w') as packed: packed.writestr(out, b''); yield packed.namelist()",
     "os.remove(out + '.bak'); Path(out + '.BAK').write_text('é')",
+)
+LINUX_STEPS = (
+    # Wine ignores such a rename, unlike Windows.
+    "os.rename(out + '.pic', out + '.PIC'); yield exists(out + '.pic'), getsize(out + '.PIC')",
 )
 WINDOWS_STEPS = (
     "with open(str(path).swapcase()) as file: yield file.read()",
@@ -185,7 +188,7 @@ def build(seed: int, folder: Path, kind: str = "", pause_s: float = 0.0) -> Case
 
 
 def _write_function(chance: random.Random, pause_s: float) -> str:
-    steps = chance.sample(STEPS + WINDOWS_STEPS * IS_WINDOWS, 4)
+    steps = chance.sample(STEPS + (WINDOWS_STEPS if IS_WINDOWS else LINUX_STEPS), 4)
     out = chance.choice(("os.path.join('out', name)", "'out/' + name", "str(Path('out', name))"))
     lines = ("name = os.path.splitext(os.path.basename(path))[0]", f"out = {out}", f"time.sleep({pause_s})", *steps)
     body = "".join(f"    {line}\n" for line in (*lines, "yield name"))

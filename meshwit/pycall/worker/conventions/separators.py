@@ -51,6 +51,8 @@ def is_for_program() -> bool:
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
         name = frame.f_globals.get("__name__") or "__main__"
+        if name == "glob" and "Globber" in frame.f_code.co_qualname:  # it works for `pathlib`, which returns lazily
+            return False
         if not (name in _PASSING_ON or name.startswith(__package__)):
             if name not in _is_program:
                 _is_program[name] = name in _CALLING or not _is_library(name)
@@ -85,7 +87,7 @@ def to_caller(path: str) -> str:
 
 
 class _SeparatorModule(ModuleType):
-    """A module whose separators depend on who asks. Its own functions still see those of this device."""
+    """A module whose separators depend on who asks."""
 
     @property
     def sep(self) -> Any:
@@ -115,6 +117,8 @@ def install() -> None:
     vars(fnmatch)["os"] = SimpleNamespace(path=CALLER_PATHS)  # its `normcase` decides whether patterns ignore case
     vars(os)["path"] = sys.modules["os.path"] = paths
     os.__class__ = _SeparatorModule
+    for names in (vars(os), vars(paths)):  # in a loop, Python 3.14 would prefer these to the properties
+        del names["sep"], names["altsep"]
 
 
 def _adapt_zip_names() -> None:
