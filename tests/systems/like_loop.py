@@ -64,7 +64,9 @@ def compare(caller, seeds):
 
 
 @from_each_side
-@pytest.mark.parametrize("seeds", [range(18), pytest.param(range(200), marks=pytest.mark.long)], ids=["few", "all"])
+@pytest.mark.parametrize(
+    "seeds", [range(18), pytest.param(range(200), marks=[pytest.mark.long, pytest.mark.very_long])], ids=["few", "all"]
+)
 def test_jobs_equal_the_loop(pair, order, seeds):
     faults, completed = compare(pair[::order][0], seeds)
     assert not faults, "\n\n".join(faults)
