@@ -16,6 +16,8 @@ from tests.released.releases import FOLDER, Release
 from tests.systems.guests import PATIENCE_S
 from tests.systems.mixed_mesh import OPTIONS, from_each_side, mixed_mesh, wait_for, wait_until_owned
 
+MUST_WAIT = ".hidden", "differs only in case", "for one file", "not a valid path"
+"""Hidden files are not sent ahead, and Windows cannot hold every name of Linux."""
 ENDED = "completed", "failed", "cancelled"
 
 
@@ -95,7 +97,9 @@ def test_jobs_that_end_on_the_other_system_are_delivered(pair, order, kind, seed
         finally:
             caller.up(*OPTIONS)
             wait_until_owned(pair)
-        assert (view["state"], view["leader"]) == ("completed", other.name), other.run("logs", job).stdout
+        print(f"{kind} {seed} from {caller.name}: {view['state']} {view['held_question']}")
+        assert view["leader"] == other.name
+        assert view["state"] == "completed" or any(reason in view["held_question"] for reason in MUST_WAIT), view
 
         def is_delivered():
             view = caller.job(job)

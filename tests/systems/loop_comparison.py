@@ -11,6 +11,7 @@ import logging
 import os
 import subprocess
 import sys
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import meshwit
@@ -19,8 +20,8 @@ from meshwit.workspace.commits.job_reversal import undo_job
 from tests.systems import generated_jobs as jobs
 
 PATIENCE_S = 600
-AWAY_PAUSE_S = 3
-"""Of each task of a detached job, so that most of them are left when its caller is switched off."""
+START_DELAY_S = 30
+"""A detached job does its work after this time, in which its caller is switched off."""
 
 
 def run_tool(action, path, out):
@@ -76,10 +77,14 @@ def write_script(case, *lines):
     return "\n".join(("Job:Main()", "{", *lines, f"Return({loop});", "}"))
 
 
+def write_command(case):
+    return f"python tool.py {case.source} {{}} out/{{/.}}"
+
+
 def run_on_mesh(case, name, **options):
     """The results, with an exception for each task that has failed."""
     if case.kind == "each":
-        rows = meshwit.each(f"python tool.py {case.source} {{}} out/{{/.}}", case.inputs, **options)
+        rows = meshwit.each(write_command(case), case.inputs, **options)
         return [row["stdout"] if row["exit_code"] == 0 else OSError(row["error"] + row["stderr"]) for row in rows]
     if case.kind == "script":
         outcome = meshwit.run(write_script(case), **options)
@@ -129,18 +134,16 @@ class Comparison(logging.Handler):
     def detach(self, seed, kind):
         """Submit a case that can end while this device is off. Returns the job's id once its files are sent."""
         self._expect(seed, kind=kind, pause_s=0)
-        case = self._build(pause_s=AWAY_PAUSE_S)
+        case, start = self._build(), datetime.now() + timedelta(seconds=START_DELAY_S)
         if kind == "script":
-            script = write_script(case, f"Pause({AWAY_PAUSE_S * 4000});").encode()
+            script = write_script(case, f"Pause({START_DELAY_S * 1000});").encode()
             command = [sys.executable, "-m", "meshwit", "run", "-", "--detach"]
             self._handle = meshwit.attach(subprocess.check_output(command, input=script).decode().strip())
         elif kind == "map":
             names = load(case)
-            self._handle = meshwit.map(names["work"], names["ITEMS"], name=self._folder.name, detach=True)
+            self._handle = meshwit.map(names["work"], names["ITEMS"], name=self._folder.name, at=start)
         else:
-            slowly = f"import runpy, time; time.sleep({AWAY_PAUSE_S}); runpy.run_path('tool.py')"
-            command = f'python -c "{slowly}" {case.source} {{}} out/{{/.}}'
-            self._handle = meshwit.each(command, case.inputs, detach=True)
+            self._handle = meshwit.each(write_command(case), case.inputs, at=start)
         return self._handle.id
 
     def compare_delivered(self):
