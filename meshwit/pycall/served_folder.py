@@ -24,7 +24,7 @@ from meshwit.system import SYSTEM
 from meshwit.workspace.commits.destination import Destination
 from meshwit.workspace.commits.validation import Attempt, Discard
 from meshwit.workspace.copies.snapshots import FOLDER_LOCK, LAYER_BYTES_MAX, FolderSnapshot, NotPortableError
-from meshwit.workspace.entries import ContentPacker, Entries, EntryKind, StoredContent
+from meshwit.workspace.entries import ABSENT_ENTRY, ContentPacker, Entries, EntryKind, StoredContent
 from meshwit.workspace.folder_listing import Audience
 from meshwit.workspace.listed_names import LISTED_FILES_MAX, ListedNames
 from meshwit.workspace.path_kinds import PathKinds
@@ -158,7 +158,9 @@ class ServedFolder:
             return FolderAnswer(refusal=display_path(os.fsencode(getattr(reason, "strerror", None) or str(reason))))
 
     def _describe(self, query: Describe) -> FolderAnswer:
-        paths, listed, named = (self._check_paths(each) for each in (query.paths, query.listed, query.named))
+        absent = {path for path in query.paths if self._is_mistaken(path)}
+        present = [path for path in query.paths if path not in absent]
+        paths, listed, named = (self._check_paths(each) for each in (present, query.listed, query.named))
         needs = CommandNeeds(os.fsdecode(query.command), self._folder, self._environment)
         if needs.outside or any({b"..", b""} & set(each.split(b"/")) for each in query.patterns):
             raise NotPortableError(f"uses {needs.outside or 'a pattern'}, which is not a relative path in the folder")
@@ -172,7 +174,7 @@ class ServedFolder:
         names_inputs = view.layers[1:] or any(each.kind is EntryKind.FILE for each in view.files.values())
         if snapshot.unlisted and not (query.is_bulk or names_inputs):  # a missed file would go unnoticed
             raise NotPortableError("would see only a part of this large folder")
-        entries = dict(view.entries)
+        entries = dict(view.entries) | dict.fromkeys(absent, ABSENT_ENTRY)
         entries |= snapshot.entries([*paths, *needs.append_only], listed)
         limit = LAYER_BYTES_MAX if query.is_bulk else LISTED_BYTES_MAX if listed else SENT_BYTES_MAX
         if len(entries) > LISTED_FILES_MAX or sum(e.size for e in entries.values() if not e.is_file) > limit:
@@ -223,4 +225,12 @@ class ServedFolder:
                 join_inside(self._folder, path)
             if self._stand_in and self._stand_in.find_unsent(path):
                 raise NotPortableError("was not sent ahead")
+            if self._is_mistaken(path):
+                raise NotPortableError("has a name that differs only in case from another")
         return list(map(os.fsdecode, paths))
+
+    def _is_mistaken(self, path: bytes) -> bool:
+        if self._stand_in is None or path == b".":
+            return False
+        check_inside(path)
+        return self._stand_in.mistakes(path)

@@ -87,6 +87,12 @@ class StandIn(msgspec.Struct, frozen=True, dict=True):
             raise UnsentPathError(path)
         return listed
 
+    def mistakes(self, path: bytes) -> bool:
+        """Whether this disk finds a relative path, or its folder, in a letter case that the submitter's would not."""
+        if self.reads_paths_alike or self.traits.ignores_case:
+            return False
+        return self._names.spell(name := os.fsdecode(path)) != name
+
     def list_in_order(self, folder: bytes) -> list[bytes]:
         """The names that a folder had when it was sent, in the order of the submitter's disk."""
         return self._orders.get(folder, [])
