@@ -13,7 +13,10 @@ import re
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
-from urllib.parse import quote
+
+from meshwit.lazy import lazy_module
+
+_urls = lazy_module("urllib.parse")
 
 TAIL_BYTES_MAX: Final = 4096
 """The part of a path below the root that is examined. More would delay live output that has no line ends."""
@@ -116,7 +119,7 @@ def _encode(path: str) -> Iterator[bytes | None]:
     """Yield a path in UTF-8, with the escapes of JSON and of URLs, and in the default encoding if that has it."""
     yield (plain := path.encode(errors="surrogateescape"))
     yield "".join(each if each.isascii() else json.dumps(each)[1:-1] for each in path).encode()
-    yield quote(plain, safe="/\\:").encode()
+    yield _urls.quote(plain, safe="/\\:").encode()
     local = None
     with contextlib.suppress(UnicodeError, LookupError):
         local = path.encode(locale.getencoding())

@@ -14,14 +14,16 @@ import os
 import posixpath
 import shutil
 import sys
-import zipfile
 from functools import partial
 from pathlib import Path
 from types import FrameType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
+from meshwit.lazy import lazy_module
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.worker.conventions.replacement import Function, replace
+
+_zipfile = lazy_module("zipfile")
 
 DEVICE_PATHS: Final[Any] = os.path
 CALLER_PATHS: Final[Any] = posixpath if DEVICE_PATHS is ntpath else ntpath
@@ -123,13 +125,13 @@ def install() -> None:
 
 def _adapt_zip_names() -> None:
     """An archive always has `/`, but `zipfile` replaces only the separator of its own system."""
-    initialize: Function = zipfile.ZipInfo.__init__
+    initialize: Function = _zipfile.ZipInfo.__init__
 
-    def describe(member: zipfile.ZipInfo, filename: Any = "NoName", *arguments: Any, **named: Any) -> None:
+    def describe(member: Any, filename: Any = "NoName", *arguments: Any, **named: Any) -> None:
         initialize(member, filename, *arguments, **named)
         member.filename = to_device(member.filename)
 
-    zipfile.ZipInfo.__init__ = describe  # type: ignore[method-assign,assignment]
+    _zipfile.ZipInfo.__init__ = describe
 
 
 def _wrap_computing(name: str, on_device: Function) -> Function:
