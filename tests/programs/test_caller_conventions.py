@@ -87,8 +87,10 @@ def test_a_spawned_child_has_the_callers_encoding(elsewhere):
 
 @pytest.fixture(scope="module")
 def on_card(tmp_path_factory):
-    with exfat_card(tmp_path_factory.mktemp("card")) as card, separate_hosts(variables=COPIES) as (_, (caller, _)):
-        yield lambda name: Shell(card / name, caller)
+    with exfat_card(tmp_path_factory.mktemp("card")) as card:
+        variables = COPIES | {"CARD": str(card)}  # a device keeps only those disks of tests that its variables name
+        with separate_hosts(variables=variables) as (_, (caller, _)):
+            yield lambda name: Shell(card / name, caller)
 
 
 @long

@@ -13,6 +13,7 @@ import sys
 from typing import Final, NamedTuple
 
 from meshwit.lazy import lazy_module
+from meshwit.system.disks.file_attributes import read_flags
 
 _ctypes = lazy_module("ctypes")
 _ATTRIBUTE_DATA: Final = struct.Struct("<I3Q2I")
@@ -45,6 +46,8 @@ def read_status(path: os.PathLike[str] | bytes) -> os.stat_result:
         return os.lstat(path)
     times, status = read_times(path), os.lstat(path)
     if status.st_atime_ns == times.accessed_ns or not stat.S_ISREG(status.st_mode):
+        return status
+    if read_flags(status):  # Wine would drop them together with the access time
         return status
     with contextlib.suppress(PermissionError):  # the file then counts as read, which at worst costs a repeat
         os.utime(path, ns=(times.accessed_ns, times.modified_ns))
