@@ -29,10 +29,12 @@ if TYPE_CHECKING:
     import psutil
 
     from meshwit.system import windows_objects as _objects
+    from meshwit.system.disks import name_order as _name_order
 else:
     ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
     glob, _objects = map(lazy_module, ("glob", "meshwit.system.windows_objects"))
+    _name_order = lazy_module("meshwit.system.disks.name_order")
 
 _LOCKED_BYTE: Final = 1 << 20
 """A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
@@ -206,7 +208,7 @@ class Windows(OperatingSystem):
 def _matches(pattern: str) -> list[str]:
     """Brackets are ordinary characters, as in the commands of Windows. The order is that in which NTFS lists names."""
     found = glob.glob(pattern.replace("[", "[[]"), recursive=True) if {"*", "?"} & set(pattern) else []
-    return sorted(found, key=lambda path: PureWindowsPath(path.upper()).parts)
+    return sorted(found, key=lambda path: list(map(_name_order.ntfs_key, PureWindowsPath(path).parts)))
 
 
 def _read_key(timeout_s: float) -> str:

@@ -12,6 +12,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from meshwit.system.disks.name_order import ntfs_key
+
 LISTED_FILES_MAX: Final = 20_000
 """The most files that one access of a remote call gets, such as the listing of a folder."""
 _LISTING_SHARE: Final = 0.05
@@ -29,18 +31,10 @@ def sort_like(names: Sequence[str], listed: Sequence[str], system_name: str) -> 
     NTFS keeps folders sorted, so the place of a new name is known. Other disks give it no predictable place, and here
     it comes last.
     """
-    if system_name == "windows" and list(listed) == sorted(listed, key=_ntfs_key):
-        return sorted(names, key=_ntfs_key)
+    if system_name == "windows" and list(listed) == sorted(listed, key=ntfs_key):
+        return sorted(names, key=ntfs_key)
     places = {name: place for place, name in enumerate(listed)}
     return sorted(names, key=lambda name: places.get(name, len(places)))
-
-
-def _ntfs_key(name: str) -> bytes:
-    """NTFS compares UTF-16 in upper case, in which each character stays one character."""
-    upper = name.upper()
-    if len(upper) != len(name):
-        upper = "".join(each.upper() if len(each.upper()) == 1 else each for each in name)
-    return upper.encode("utf-16-be", "surrogatepass")
 
 
 @dataclass

@@ -23,7 +23,8 @@ from meshwit.workspace.listed_names import sort_like
 if os.name != "nt":
     import numpy
     text_files.TextFiles().follow(CallerSystem("windows", "cp1252", "cp1252", True))
-    file_functions.order_listings(separators.to_device, lambda folder, names: sort_like(names, (), "windows"))
+    sort = lambda folder, names: sort_like(names, (), "windows")
+    file_functions.order_listings(separators.to_device, lambda folder: True, sort)
     path_objects.install(os.getcwd())
     separators.install()
     file_functions.spell_paths(separators.to_device, lambda source, target: separators.to_device(target))

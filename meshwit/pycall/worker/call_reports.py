@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.lazy import lazy_module
-from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS
+from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 from meshwit.workspace.file_view.call_protocol import TRACED_CALLS, CallReport
 from meshwit.workspace.path_kinds import is_by_product

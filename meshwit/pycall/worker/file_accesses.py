@@ -21,6 +21,7 @@ from meshwit.blob import BlobSource
 from meshwit.pycall.caller_system import CallerSystem
 from meshwit.pycall.folder_queries import Locate, Location, UserFolder
 from meshwit.pycall.served_folder import Describe
+from meshwit.pycall.worker.audit_events import MODE_COPYING_EVENTS, WRITE_FLAGS
 from meshwit.pycall.worker.folder_mirror import FolderAccess, FolderMirror
 from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.system import SYSTEM
@@ -31,8 +32,7 @@ from meshwit.workspace.paths import check_inside, ignores_case
 
 _WHOLE_TREES: Final = frozenset({"os.rename", "shutil.rmtree", "os.fwalk"})
 _LOOKING: Final = frozenset({"", "os.listdir", "os.scandir"})
-_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
-_COPYING_MODES: Final = frozenset({"shutil.copymode", "shutil.copystat", "_winapi.CopyFile2"})
+_KEEPING_MODES: Final = frozenset({*MODE_COPYING_EVENTS, "_winapi.CopyFile2"})
 _MODES_OF_WINDOWS: Final = frozenset({0o444, 0o555, 0o666, 0o777})
 """What `os.stat` reports there, and so what a copy of an ordinary file is given."""
 _NOT_MIRRORED: Final = {
@@ -88,7 +88,7 @@ class FileAccesses:
             except OtherCaseError:
                 if event.startswith("pathlib."):  # its listing follows, and finds nothing
                     return
-                if event in _LOOKING or (event == "open" and not (is_native or arguments[2] & _WRITE_FLAGS)):
+                if event in _LOOKING or (event == "open" and not (is_native or arguments[2] & WRITE_FLAGS)):
                     raise
                 raise ValueError("this device cannot hold it beside a name that differs only in case") from None
             if event in ("os.listdir", "os.scandir", "os.rmdir"):
@@ -115,7 +115,7 @@ class FileAccesses:
     def sort_listing(self, folder: str, names: Sequence[str]) -> list[str]:
         """The names of a relative folder that the call has just listed, in the caller's order."""
         assert self.system is not None
-        listed = self._mirror.orders.get(_encode(folder), ()) if self._mirror and names else ()
+        listed = self._mirror.orders.get(_encode(folder), ()) if self._mirror else ()
         return sort_like(names, list(map(os.fsdecode, listed)), self.system.name)
 
     def start(self, words: list[str], folder: str) -> None:
@@ -145,8 +145,8 @@ class FileAccesses:
             function = function.func
         if isinstance(code := getattr(function, "__code__", None), CodeType):
             values += _named_in(code)
-        texts = (to_device(str(each)) for each in values if isinstance(each, str | os.PathLike))
-        if names := list(filter(None, map(_file_name, texts))):
+        strings = (to_device(str(each)) for each in values if isinstance(each, str | os.PathLike))
+        if names := list(filter(None, map(_file_name, strings))):
             with self._use_mirror() as mirror, contextlib.suppress(ValueError, OtherCaseError):
                 mirror.prefetch(list(map(os.fsencode, names)))
 
@@ -175,7 +175,7 @@ class FileAccesses:
             return
         if event == "os.chmod":
             is_lost = arguments[1] & 0o777 not in _MODES_OF_WINDOWS
-        elif event in _COPYING_MODES and (entry := self._workspace.entry(name)).kind is not EntryKind.ABSENT:
+        elif event in _KEEPING_MODES and (entry := self._workspace.entry(name)).kind is not EntryKind.ABSENT:
             is_lost = not entry.mode & 0o044 or (entry.kind is EntryKind.FILE and bool(entry.mode & 0o111))
         else:
             return
@@ -232,9 +232,9 @@ def _file_name(text: str) -> str:
 
 @lru_cache(256)
 def _named_in(code: CodeType) -> list[str]:
-    texts = (
+    strings = (
         os.fsdecode(constant)
         for constant in code.co_consts
         if isinstance(constant, str) or (isinstance(constant, bytes) and constant.isascii())
     )
-    return list(islice(filter(_file_name, texts), _MENTIONS_MAX))
+    return list(islice(filter(_file_name, strings), _MENTIONS_MAX))

@@ -39,6 +39,15 @@ from meshwit.pycall.caller_system import CallerSystem
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.audit_events import (
+    COORDINATING_EVENTS,
+    LISTING_EVENTS,
+    MODE_COPYING_EVENTS,
+    PATH_COUNTS,
+    PROGRAM_EVENTS,
+    READING_EVENTS,
+    WRITE_FLAGS,
+)
 from meshwit.pycall.worker.letter_case import OtherCaseError
 from meshwit.pycall.worker.outside_paths import WITH_DATA, OutsidePaths, PathUse, is_hidden
 from meshwit.pycall.worker.package_watch import PACKAGE_WATCH
@@ -64,36 +73,6 @@ SHARED_STATE: Final = frozenset(
 """Names in the pickles of objects that only work on the device that made them."""
 _POLL_S: Final = 0.2
 """Between two checks for a refusal in another thread or process."""
-_PATHS_IN: Final[dict[str, int]] = {
-    "open": 1,
-    "os.listdir": 1,
-    "os.scandir": 1,
-    "os.remove": 1,
-    "os.rmdir": 1,
-    "os.mkdir": 1,
-    "os.rename": 2,
-    "os.link": 2,
-    "os.symlink": 2,
-    "os.truncate": 1,
-    "os.chmod": 1,
-    "os.chown": 1,
-    "os.utime": 1,
-    "os.chdir": 1,
-    "glob.glob": 1,
-    "pathlib.Path.glob": 1,
-    "pathlib.Path.rglob": 1,
-    "sqlite3.connect": 1,
-    "shutil.rmtree": 1,
-    "os.fwalk": 1,
-    "_winapi.CopyFile2": 2,
-}
-"""Audit events of Python, with the number of their leading arguments that are paths."""
-_LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
-_COPYING_MODES: Final = ("shutil.copymode", "shutil.copystat")
-PROGRAM_EVENTS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
-_COORDINATING: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
-_READS: Final = _LISTS | {*_COPYING_MODES, "", "os.chdir", "os.fwalk"}
-_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
 """User data folders that no package uses internally."""
 _SYSTEM: Final = (
@@ -255,10 +234,10 @@ class ForeignFiles:
         """Whether the running call means a path in its caller's folder."""
         return not self.is_busy and self._find_callers(self._to_device(path)) is not None
 
-    def sort_listing(self, path: str, names: Sequence[str]) -> list[str] | None:
-        """The names in a folder, in the order of the caller's disk; None for a folder of this device."""
-        found = None if self.is_busy else self._find_callers(path)
-        return found and found[0].sort_listing(found[1], names)
+    def sort_listing(self, path: str, names: Sequence[str]) -> list[str]:
+        """The names in a folder, in the order of the caller's disk if it is the caller's."""
+        found = self._find_callers(path)
+        return found[0].sort_listing(found[1], names) if found else list(names)
 
     def _find_callers(self, path: str) -> tuple[FileAccesses, str] | None:
         """The caller's folder and the path within it, if the running call means one of its files."""
@@ -389,10 +368,10 @@ class ForeignFiles:
             self._refuse(_file_reason(arguments[0]))
         if not self._calls:
             return
-        if event in _PATHS_IN:
-            for path in arguments[: _PATHS_IN[event]]:
+        if event in PATH_COUNTS:
+            for path in arguments[: PATH_COUNTS[event]]:
                 self._check("." if path is None else path, event, arguments)
-        elif event in _COPYING_MODES:
+        elif event in MODE_COPYING_EVENTS:
             self._check(arguments[0], event, arguments)
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_file_reason("of a dataset"))
@@ -402,7 +381,7 @@ class ForeignFiles:
             PACKAGE_WATCH.expect(arguments[0])
             if files := self._active_mirror():
                 files.prefetch_named(arguments[0], arguments[1], self._to_device)
-        elif event in _COORDINATING and arguments[0] != -1 and self._files and self._files.has_written:
+        elif event in COORDINATING_EVENTS and arguments[0] != -1 and self._files and self._files.has_written:
             self._refuse(_file_reason("that it locks, or maps for writing"))
 
     def _refuse(self, reason: str) -> None:
@@ -454,7 +433,7 @@ class ForeignFiles:
         return os.path.join("…", *dropwhile(ABOVE.name.__eq__, below))
 
     def _is_foreign(self, path: str, event: str, arguments: tuple[Any, ...]) -> bool:
-        lists = event in _LISTS
+        lists = event in LISTING_EVENTS
         if path == str(self._refusal_file):
             return False
         if path.startswith(("/proc/", "/sys/")) and not self._is_asked_by_program():  # pandas does so on Windows too
@@ -531,9 +510,9 @@ def _is_inner(module: str) -> bool:
 def _path_use(path: str, event: str, arguments: tuple[Any, ...], *, is_by_program: bool) -> PathUse:
     """Native code and programs do not say what they do with a path, so that counts as writing."""
     if event != "open":
-        return PathUse(path, event not in _READS, event == "os.mkdir", is_by_program)
+        return PathUse(path, event not in READING_EVENTS, event == "os.mkdir", is_by_program)
     flags = arguments[2]
-    writes = bool(flags & _WRITE_FLAGS) or arguments[1:] == (None, 0)
+    writes = bool(flags & WRITE_FLAGS) or arguments[1:] == (None, 0)
     return PathUse(path, writes, bool(flags & (os.O_TRUNC | os.O_EXCL)), is_by_program)
 
 

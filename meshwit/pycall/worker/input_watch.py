@@ -31,8 +31,9 @@ from meshwit.pycall.named_paths import PATH_CHARS_MAX
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
 from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.audit_events import PROGRAM_EVENTS
 from meshwit.pycall.worker.call_reports import CallReports
-from meshwit.pycall.worker.file_guard import PROGRAM_EVENTS, USES, ForeignFileError, ForeignFiles, asks_for_itself
+from meshwit.pycall.worker.file_guard import USES, ForeignFileError, ForeignFiles, asks_for_itself
 from meshwit.pycall.worker.opaque_code import ExtensionScan, is_opaque_library
 from meshwit.pycall.worker.outside_paths import is_hidden
 from meshwit.pycall.worker.package_watch import MissingPackageError

@@ -1,1 +1,1 @@
-"""What it takes to write a user's files on real disks: descriptors, syncs, mount points, and outputs' attributes."""
+"""What it takes to keep a user's files on real disks: descriptors, syncs, mount points, attributes and order."""

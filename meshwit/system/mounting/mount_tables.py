@@ -89,10 +89,10 @@ def find_other_files(pid: int, root: str, local_paths: Sequence[bytes] = ()) -> 
 
 
 def _list_differences(pid: int, local_paths: Sequence[bytes]) -> Iterator[bytes]:
-    texts = [Path(f"/proc/{process}/mountinfo").read_bytes() for process in ("self", pid)]
-    if texts[0] == texts[1]:
+    contents = [Path(f"/proc/{process}/mountinfo").read_bytes() for process in ("self", pid)]
+    if contents[0] == contents[1]:
         return
-    own, theirs = map(_MountTable, texts)
+    own, theirs = map(_MountTable, contents)
     if own.locate(folder := os.getcwdb()) != theirs.locate(folder):
         yield max(own.find_mount(folder)[1], theirs.find_mount(folder)[1])
     points, exempt = own.points | theirs.points, tuple(path + b"/" for path in (*_list_device_paths(), *local_paths))

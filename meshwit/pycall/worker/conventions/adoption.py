@@ -37,7 +37,7 @@ class Conventions:
         guard.follow(system, separators.to_device if has_other_separator else str)
         if self._guard is None:
             self._guard = guard
-            file_functions.order_listings(guard.spell, guard.sort_listing)
+            file_functions.order_listings(guard.spell, guard.is_callers, guard.sort_listing)
             if has_other_separator:
                 path_objects.install(os.getcwd())
                 separators.install()

@@ -106,27 +106,31 @@ def _spell_words(adapt: Function) -> None:
     subprocess.Popen.__init__ = start  # type: ignore[method-assign,assignment]
 
 
-def order_listings(spell: Callable[[str], str], sort: Callable[[str, Sequence[str]], Sequence[str] | None]) -> None:
-    """List folders through `spell`, in the order of `sort`. That returns None for the folders of this device."""
+def order_listings(
+    spell: Callable[[str], str], is_callers: Callable[[str], bool], sort: Callable[[str, Sequence[str]], list[str]]
+) -> None:
+    """List folders through `spell`, and those of the caller in the order of `sort`."""
 
     def list_names(original: Function, path: Any = None) -> Any:
         if isinstance(path, int):
             return original(path)
         folder, spelled = _adapt_folder(path, spell)
         names = original(spelled)
+        if not is_callers(folder):
+            return names
         ordered = sort(folder, list(map(os.fsdecode, names)))
-        return names if ordered is None else list(map(os.fsencode, ordered) if _is_bytes(path) else ordered)
+        return list(map(os.fsencode, ordered)) if _is_bytes(path) else ordered
 
     def list_entries(original: Function, path: Any = None) -> Any:
         if isinstance(path, int):
             return original(path)
         folder, spelled = _adapt_folder(path, spell)
         scan = original(spelled)
-        if sort(folder, ()) is None:
+        if not is_callers(folder):
             return scan
         with scan:
             entries = {os.fsdecode(entry.name): entry for entry in scan}
-        ordered = [entries[name] for name in sort(folder, list(entries)) or ()]
+        ordered = [entries[name] for name in sort(folder, list(entries))]
         return _Scan(_respell_entry(entry, "." if path is None else path) for entry in ordered)
 
     replace(os, "listdir", lambda original: partial(list_names, original))

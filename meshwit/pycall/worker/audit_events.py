@@ -1,0 +1,38 @@
+"""The audit events of Python that show a use of files or programs, by what they do."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+PATH_COUNTS: Final[dict[str, int]] = {
+    "open": 1,
+    "os.listdir": 1,
+    "os.scandir": 1,
+    "os.remove": 1,
+    "os.rmdir": 1,
+    "os.mkdir": 1,
+    "os.rename": 2,
+    "os.link": 2,
+    "os.symlink": 2,
+    "os.truncate": 1,
+    "os.chmod": 1,
+    "os.chown": 1,
+    "os.utime": 1,
+    "os.chdir": 1,
+    "glob.glob": 1,
+    "pathlib.Path.glob": 1,
+    "pathlib.Path.rglob": 1,
+    "sqlite3.connect": 1,
+    "shutil.rmtree": 1,
+    "os.fwalk": 1,
+    "_winapi.CopyFile2": 2,
+}
+"""The number of leading arguments that are paths, for each event that has some."""
+LISTING_EVENTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
+MODE_COPYING_EVENTS: Final = ("shutil.copymode", "shutil.copystat")
+PROGRAM_EVENTS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
+COORDINATING_EVENTS: Final = frozenset({"mmap.__new__", "fcntl.flock", "fcntl.lockf", "msvcrt.locking"})
+READING_EVENTS: Final = LISTING_EVENTS | {*MODE_COPYING_EVENTS, "", "os.chdir", "os.fwalk"}
+WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
+"""The flags of an `open` event that allow a change."""
