@@ -11,12 +11,12 @@ from collections.abc import Callable
 from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.used_names import computes_names, names_in
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
-_MAIN: Final = ("__main__", "__mp_main__")
 _ABSENT: Final = object()
 
 
@@ -66,7 +66,7 @@ def parts_of(function: object) -> list[object] | None:
         for value in values:
             if type(value) in FIXED or issubclass(type(value), ModuleType) or value is _ABSENT:
                 continue
-            if isinstance(value, FunctionType | type) and value.__module__ not in _MAIN:
+            if isinstance(value, FunctionType | type) and value.__module__ not in MAIN_MODULES:
                 continue  # sent by name
             pending.append(value)
     return parts

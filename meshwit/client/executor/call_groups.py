@@ -16,7 +16,7 @@ from meshwit.client.streams import Entry, Stream
 from meshwit.peer.protocol.stream_needs import ItemLabel
 from meshwit.pycall.function_calls import PackedFunction, pack_call
 from meshwit.pycall.pickling.call_pickles import loaded
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.worker.grouped_calls import FlatCalls, GroupOutcome, call_all
 
 GROUP_BYTES_MAX: Final = 1 << 20

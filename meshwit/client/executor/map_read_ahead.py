@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 from meshwit.client import session
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.progress_line import ProgressLine
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 
 AHEAD_MAX: Final = 4096

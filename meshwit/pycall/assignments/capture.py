@@ -22,9 +22,10 @@ from meshwit.pycall.assignments.places import ABSENT, CONTENTS, AssignedPlace, R
 from meshwit.pycall.assignments.replay import AssignmentReplay
 from meshwit.pycall.assignments.targets import MAIN, NamePath, Target, find_targets
 from meshwit.pycall.pickling.by_value import SENT_FUNCTIONS, copy_function, dumps_by_value
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.function_globals import DeferredCall
 from meshwit.pycall.pickling.imported_objects import find_export, is_main_function
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.main_source import list_imported_names, list_main_sources
 from meshwit.pycall.source_calls import send_as_source
 
@@ -216,7 +217,7 @@ def _list_loaded(assigned: list[_Assigned], own: Container[str]) -> list[str]:
     """Return the modules whose import a worker watches, in the order in which their imports have ended here."""
     named = {module for place in assigned for module, _ in place.routes}
     named.update(module for place in assigned for target in place.targets for module in target.imports)
-    others = sys.stdlib_module_names | {MAIN, "__mp_main__", "meshwit"}
+    others = sys.stdlib_module_names | {*MAIN_MODULES, "meshwit"}
     return [name for name in sys.modules.copy() if name in named or name in own or not ("." in name or name in others)]
 
 

@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 
 from meshwit.pycall.assignments.places import ABSENT, WITHHELD, AssignedPlace, Route, SentAssignment, report_loss
 from meshwit.pycall.pickling.by_value import FUNCTIONS
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.main_import import IMPORTED_MAIN
 from meshwit.pycall.worker.import_watch import ImportWatch
 

@@ -35,7 +35,7 @@ from meshwit.pycall.caller_state.module_names import (
 )
 from meshwit.pycall.caller_state.watched_names import WatchedNames
 from meshwit.pycall.pickling.by_value import dumps_by_value
-from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.main_source import list_main_sources, read_source
 from meshwit.pycall.pickling.used_names import names_in
 from meshwit.pycall.shared_randomness import contains_generator

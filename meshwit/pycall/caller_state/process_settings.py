@@ -23,6 +23,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.moved_modules import released_name
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.function_globals import main_subclasses
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.package_versions import is_installed_module
 from meshwit.pycall.worker import caller_settings, task_logging
 from meshwit.pycall.worker.task_logging import logs_elsewhere, named_loggers
@@ -114,7 +115,7 @@ def _read_main(_: ModuleType) -> Iterator[Setting]:
 def _own_source(name: str) -> str:
     module = sys.modules.get(name)
     package = name.partition(".")[0]
-    is_other = package in ("__main__", "__mp_main__", "meshwit") or package in sys.stdlib_module_names
+    is_other = package in (*MAIN_MODULES, "meshwit") or package in sys.stdlib_module_names
     return "" if is_other or is_installed_module(module) else str(getattr(module, "__file__", None) or "")
 
 

@@ -29,6 +29,7 @@ from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
 from meshwit.pycall.caller_state.watched_names import WatchedNames
 from meshwit.pycall.caller_system import describe_system
 from meshwit.pycall.function_calls import pack_initializer
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.system import SYSTEM
 
 SOURCE_BYTES_MAX: Final = 1024 * 1024
@@ -38,7 +39,7 @@ _INSTALLED: Final = tuple(
     {os.path.join(sysconfig.get_path(name), "") for name in ("stdlib", "platstdlib", "purelib", "platlib")}
 )
 _PACKAGES: Final = ("site-packages", "dist-packages")
-_NEVER_OWN: Final = ("__main__", "__mp_main__", "meshwit")
+_NEVER_OWN: Final = (*MAIN_MODULES, "meshwit")
 
 
 class _LoadedCode:

@@ -16,13 +16,12 @@ from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, TypeAlias
 
 from meshwit.pycall.pickling.by_value import is_named_export
+from meshwit.pycall.pickling.fixed_types import FIXED
 from meshwit.pycall.pickling.process_generators import generator_reducers, name_of_generator
 
 Function: TypeAlias = Callable[..., Any]
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 _SHARED: Final = (FunctionType, type, ModuleType, type(cache(int)))
-FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
-"""Immutable types."""
 
 
 def fresh(function: Function) -> Function:

@@ -19,6 +19,7 @@ from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
 
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.used_names import computes_names, names_in, names_in_class_bodies, names_in_queries
 
 _LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
@@ -90,7 +91,7 @@ def reduce_context_variable(variable: ContextVar[Any]) -> tuple[Any, ...]:
     with contextlib.suppress(LookupError):
         made = partial(ContextVar, default=Context().run(variable.get)), (variable.name,)
     for owner, module in sys.modules.copy().items():
-        if issubclass(type(module), ModuleType) and owner not in ("__main__", "__mp_main__"):
+        if issubclass(type(module), ModuleType) and owner not in MAIN_MODULES:
             names = object.__getattribute__(module, "__dict__").copy()
             if name := next((name for name, value in names.items() if value is variable), ""):
                 made = pkgutil.resolve_name, (f"{owner}:{name}",)

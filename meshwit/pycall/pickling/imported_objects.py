@@ -11,13 +11,13 @@ import sys
 from collections.abc import Callable, Container
 from functools import lru_cache
 from types import FunctionType, MethodType, ModuleType
-from typing import Any, Final
+from typing import Any
 
+from meshwit.pycall.pickling.fixed_types import FIXED
+from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.pycall.pickling.main_source import list_imported_names
 from meshwit.pycall.pickling.package_versions import is_installed_module
 
-_MAIN: Final = ("__main__", "__mp_main__")
-_SCALARS: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
 _verdicts: dict[str, tuple[object, bool]] = {}
 """The object that was last tried under each name. A round trip may take as long as sending the object."""
 
@@ -31,7 +31,7 @@ def find_module_name(value: object) -> str:
     """Return the name of an imported module whose class derives from `ModuleType`, which cloudpickle overlooks."""
     if type(value) is ModuleType or not issubclass(type(value), ModuleType):
         return ""
-    names = [name for name, module in sys.modules.copy().items() if module is value and name not in _MAIN]
+    names = [name for name, module in sys.modules.copy().items() if module is value and name not in MAIN_MODULES]
     own = read_namespace(value).get("__name__")
     return str(own) if own in names else next(iter(names), "")
 
@@ -44,7 +44,7 @@ def find_export(value: object) -> str:
 
 def find_import(value: object) -> str:
     """Return `module:name` for an object that the main module has imported with `from`; else empty."""
-    if type(value) in _SCALARS or issubclass(type(value), ModuleType) or find_home(value) in _MAIN:
+    if type(value) in FIXED or issubclass(type(value), ModuleType) or find_home(value) in MAIN_MODULES:
         return ""
     for module, imported in list_imported_names():
         names = read_namespace(sys.modules.get(module))
@@ -112,7 +112,7 @@ def _index_exports(home: str) -> dict[int, tuple[str, str]]:
     Private names are left out: they often hold what a call has created, which an import does not repeat.
     """
     index: dict[int, tuple[str, str]] = {}
-    module = home if is_installed_module(sys.modules.get(home)) and home not in _MAIN else ""
+    module = home if is_installed_module(sys.modules.get(home)) and home not in MAIN_MODULES else ""
     while module:
         names = read_namespace(sys.modules.get(module)).copy()
         index |= {id(value): (module, name) for name, value in reversed(names.items()) if not name.startswith("_")}

@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Final
 
 IMPORTED_MAIN: Final = "__mp_main__"
+MAIN_MODULES: Final = "__main__", IMPORTED_MAIN
 
 
 class _MainLoader:

@@ -27,7 +27,7 @@ from meshwit.pycall.worker.letter_case import CallSpellings, OtherCaseError
 from meshwit.system import SYSTEM
 from meshwit.workspace.commits.validation import Attempt, check_findings
 from meshwit.workspace.copies.folder_copy import Workspace
-from meshwit.workspace.entries import INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind, PathEntry
+from meshwit.workspace.entries import ABSENT_ENTRY, INLINE_BYTES_MAX, ContentPacker, Entries, EntryKind
 from meshwit.workspace.paths import display_path, parents
 
 _psutil = lazy_module("psutil")
@@ -112,7 +112,7 @@ class FolderMirror:
             return self._spellings.resolve(path)
         if (twin := self._spellings.find_confusable(path)) and twin not in self._checked_at:
             left = (each for each in self._workspace.entries() if (each + b"/").startswith(twin + b"/"))
-            self._workspace.update(dict.fromkeys(left, PathEntry(EntryKind.ABSENT)))  # an earlier call has used them
+            self._workspace.update(dict.fromkeys(left, ABSENT_ENTRY))  # an earlier call has used them
         if not (twin and self._spellings.find_confusable(path)):
             return path
         if self._access.ask(Describe(paths=[path])).entries[path].kind is EntryKind.ABSENT:
@@ -132,7 +132,7 @@ class FolderMirror:
             self._appended.add(path)
         if path not in self._checked_at and path not in self._tails:
             self.need(path.rpartition(b"/")[0] or b".")
-            self._workspace.update({path: PathEntry(EntryKind.ABSENT)})
+            self._workspace.update({path: ABSENT_ENTRY})
             self._tails.add(path)
 
     def prefetch(self, paths: Sequence[bytes]) -> None:
@@ -169,7 +169,7 @@ class FolderMirror:
             for path, entry in answer.entries.items()
             if entry.kind is not EntryKind.OMITTED or path not in self._checked_at
         }
-        self._take(dict.fromkeys(stale, PathEntry(EntryKind.ABSENT)) | found)
+        self._take(dict.fromkeys(stale, ABSENT_ENTRY) | found)
         for path in set(stale) - found.keys():
             del self._checked_at[path]
 
@@ -200,7 +200,7 @@ class FolderMirror:
         unused = [
             path for path, entry in seen.items() if path not in self._checked_at and entry.kind is not EntryKind.OMITTED
         ]
-        self._workspace.update(dict.fromkeys(unused if self._checked_at else seen, PathEntry(EntryKind.ABSENT)))
+        self._workspace.update(dict.fromkeys(unused if self._checked_at else seen, ABSENT_ENTRY))
         if missed:
             raise ValueError(f"{display_path(min(missed))}, which was not sent")
         if discard := check_findings(Attempt(changes, seen, findings)):
@@ -213,7 +213,7 @@ class FolderMirror:
         if not (commit or (has_raised and self._access.conclude())):
             raise ValueError(f"{name}, and then fails")
         before = {
-            prefix: msgspec.structs.replace(seen.get(prefix) or PathEntry(EntryKind.ABSENT), content=b"")
+            prefix: msgspec.structs.replace(seen.get(prefix) or ABSENT_ENTRY, content=b"")
             for path in changes
             for prefix in (*parents(path), path)
         }

@@ -17,7 +17,8 @@ from meshwit.model.joined_output import split_streams
 from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import CALL_BEGINS
 from meshwit.pycall.pickling.call_pickles import function_of, loaded, pickled_reason, pickled_result
-from meshwit.pycall.pickling.fresh_callables import FIXED, fresh
+from meshwit.pycall.pickling.fixed_types import FIXED
+from meshwit.pycall.pickling.fresh_callables import fresh
 from meshwit.pycall.worker.file_guard import ForeignFiles
 from meshwit.pycall.worker.viewed_calls import ViewedCalls
 

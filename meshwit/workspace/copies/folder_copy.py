@@ -42,6 +42,7 @@ from meshwit.workspace.copies.placeholders import (
 )
 from meshwit.workspace.copies.snapshots import NotPortableError
 from meshwit.workspace.entries import (
+    ABSENT_ENTRY,
     Completeness,
     ContentPacker,
     Entries,
@@ -220,7 +221,7 @@ class Workspace:
 
     def entry(self, path: bytes) -> PathEntry:
         """What has been laid out at one path."""
-        return laid.entry if (laid := self._placed.get(path)) else PathEntry(EntryKind.ABSENT)
+        return laid.entry if (laid := self._placed.get(path)) else ABSENT_ENTRY
 
     def outdated(self, entries: Entries) -> Entries:
         """Return the entries that differ from the copy, except where the running task has changed it."""

@@ -111,30 +111,25 @@ def order_listings(
 ) -> None:
     """List folders through `spell`, and those of the caller in the order of `sort`."""
 
-    def list_names(original: Function, path: Any = None) -> Any:
+    def list_folder(order: Function, original: Function, path: Any = None) -> Any:
         if isinstance(path, int):
             return original(path)
         folder, spelled = _adapt_folder(path, spell)
-        names = original(spelled)
-        if not is_callers(folder):
-            return names
+        listing = original(spelled)
+        return order(listing, folder, path) if is_callers(folder) else listing
+
+    def order_names(names: list[Any], folder: str, path: Any) -> Any:
         ordered = sort(folder, list(map(os.fsdecode, names)))
         return list(map(os.fsencode, ordered)) if _is_bytes(path) else ordered
 
-    def list_entries(original: Function, path: Any = None) -> Any:
-        if isinstance(path, int):
-            return original(path)
-        folder, spelled = _adapt_folder(path, spell)
-        scan = original(spelled)
-        if not is_callers(folder):
-            return scan
+    def order_entries(scan: Any, folder: str, path: Any) -> Any:
         with scan:
             entries = {os.fsdecode(entry.name): entry for entry in scan}
         ordered = [entries[name] for name in sort(folder, list(entries))]
         return _Scan(_respell_entry(entry, "." if path is None else path) for entry in ordered)
 
-    replace(os, "listdir", lambda original: partial(list_names, original))
-    replace(os, "scandir", lambda original: partial(list_entries, original))
+    replace(os, "listdir", lambda original: partial(list_folder, order_names, original))
+    replace(os, "scandir", lambda original: partial(list_folder, order_entries, original))
     if sys.version_info[:2] == (3, 13):  # it has stored the original for `Path.glob`
         vars(glob)["_StringGlobber"].scandir = staticmethod(os.scandir)
 
