@@ -7,15 +7,16 @@ on two hosts has data that no device has seen, and each result is compared with 
 from __future__ import annotations
 
 import argparse
-import itertools
 import shutil
 import statistics
-import sys
 from collections.abc import Sequence
 from functools import partial
 
+from benchmarks.speedup import wide
+from benchmarks.speedup.datasets import Dataset
 from benchmarks.speedup.hosts import Hosts, open_hosts
-from benchmarks.speedup.workloads import WORKLOADS, Workload
+from benchmarks.speedup.workloads import WIDE_WORKLOADS, WORKLOADS, Workload
+from tests.released.releases import releases
 
 COLUMNS = "usual tool", "two cores", "one device", "two hosts, first", "two hosts, warm", "ssh or Dask"
 RATIOS = {
@@ -25,31 +26,6 @@ RATIOS = {
     "two warm hosts, speed over the usual tool's": ("usual tool", "two hosts, warm"),
     "two warm hosts, speed over that of ssh or Dask": ("ssh or Dask", "two hosts, warm"),
 }
-_seeds = itertools.count(1)
-
-
-class Dataset:
-    """New inputs in a folder of their own. All lines that run there must give the same result."""
-
-    def __init__(self, hosts: Hosts, workload: Workload, scale: int) -> None:
-        self._hosts, self._workload, self._expected = hosts, workload, ""
-        self.shell = hosts.desk.shell(f"work{(seed := next(_seeds))}")
-        self.shell.variables |= {"seed": str(seed), "count": str(workload.count * scale)}
-        self.shell(f"set -e; mkdir in; {workload.make}")
-
-    def measure(self, line: str, cores: int = 1) -> float:
-        """Return the seconds that a line takes."""
-        pin = f"taskset -pc {','.join(self._hosts.cores[:cores])} $$ > /dev/null; jobs={cores}"
-        # A virtual machine may drop idle pages within seconds, so that only some of the lines would read from disk.
-        self.shell("rm -rf out; mkdir out; sync; find in -type f -exec cat {} + > /dev/null")
-        done = self.shell(f"{pin}; began=$EPOCHREALTIME; {{ {line}; }} >&2 && echo $began $EPOCHREALTIME")
-        result = self.shell(self._workload.check).stdout
-        self._expected = self._expected or result
-        if result != self._expected or not any((self.shell.folder / "out").iterdir()):
-            raise RuntimeError(f"`{line}` gave another result: {done.stderr}")
-        print(*done.stderr.splitlines()[-4:], sep="\n", file=sys.stderr)
-        began, ended = map(float, done.stdout.split())
-        return ended - began
 
 
 def measure_round(hosts: Hosts, workload: Workload, scale: int, *, with_rivals: bool) -> dict[str, float]:
@@ -88,26 +64,33 @@ def print_row(cells: Sequence[str]) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=", ".join(WORKLOADS))
+    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=", ".join(WORKLOADS | WIDE_WORKLOADS))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=int, default=1, help="multiplies the number of inputs")
     parser.add_argument("--mbit", type=int, default=1000)
     parser.add_argument("--round-trip-ms", type=int, default=0)
     parser.add_argument("--rivals", action=argparse.BooleanOptionalAction, default=True)
-    parser.add_argument("--cold", action="store_true", help="compare only the first job on two hosts with two cores")
-    options, rows = parser.parse_args(), []
-    if unknown := set(options.workloads) - WORKLOADS.keys():
+    parser.add_argument("--release", choices=[release.name for release in releases()], help="measure that instead")
+    modes = parser.add_mutually_exclusive_group()
+    modes.add_argument("--cold", action="store_true", help="compare only the first job on two hosts with two cores")
+    modes.add_argument("--wide", action="store_true", help=f"the CPU time and memory of a host with {wide.SLOTS} slots")
+    options, rows = parser.parse_args(), {}
+    workloads, columns = (WIDE_WORKLOADS, wide.COLUMNS) if options.wide else (WORKLOADS, COLUMNS)
+    if unknown := set(options.workloads) - workloads.keys():
         parser.error(f"there is no workload {min(unknown)}")
     measure = measure_cold if options.cold else partial(measure_round, with_rivals=options.rivals)
-    print_row(["seconds", *COLUMNS])
-    print_row(["---"] * (1 + len(COLUMNS)))
-    with open_hosts(options.mbit, options.round_trip_ms) as hosts:
-        for name in options.workloads or WORKLOADS:
-            rounds = [measure(hosts, WORKLOADS[name], options.scale) for _ in range(options.rounds)]
-            rows.append({column: statistics.median(one[column] for one in rounds) for column in rounds[0]})
-            print_row([name, *(f"{rows[-1][column]:.1f}" if column in rows[-1] else "" for column in COLUMNS)])
+    measure = wide.measure_wide if options.wide else measure
+    print_row(["CPU seconds" if options.wide else "seconds", *columns])
+    print_row(["---"] * (1 + len(columns)))
+    with open_hosts(options.mbit, options.round_trip_ms, options.release) as hosts:
+        for name in options.workloads or workloads:
+            rounds = [measure(hosts, workloads[name], options.scale) for _ in range(options.rounds)]
+            row = rows[name] = {column: statistics.median(one[column] for one in rounds) for column in rounds[0]}
+            print_row([name, *(f"{row[column]:.1f}" if column in row else "" for column in columns)])
+    for name, row in rows.items() if options.wide else ():
+        print(f"{name}: {wide.summarize_wide(row)}")
     for title, (above, below) in RATIOS.items():
-        if ratios := [row[above] / row[below] for row in rows if above in row and below in row]:
+        if ratios := [row[above] / row[below] for row in rows.values() if above in row and below in row]:
             print(f"{title}: {statistics.geometric_mean(ratios):.2f}, from {min(ratios):.2f} to {max(ratios):.2f}")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import os
 import shutil
@@ -15,6 +16,7 @@ from tests.file_view.user_hosts import Desk
 from tests.mesh.devices import Device, wait_for
 from tests.natlab import Natlab
 from tests.programs.hosts import adopt, permanent_folder
+from tests.released.releases import FOLDER, Release
 
 SITES = "near", "far"
 
@@ -39,11 +41,11 @@ class Hosts:
         self._stop_worker()
 
     @contextlib.contextmanager
-    def second_host(self) -> Iterator[None]:
+    def second_host(self, *options: str) -> Iterator[None]:
         """Start its peer, with nothing of the caller in its cache."""
         for store in ("blocks", "blobs"):
             shutil.rmtree(self.worker.cache / store, ignore_errors=True)
-        self.worker.up()
+        self.worker.up(*options)
         self._await_link()
         try:
             yield
@@ -106,13 +108,19 @@ class Hosts:
 
 
 @contextlib.contextmanager
-def open_hosts(mbit: int, round_trip_ms: int) -> Iterator[Hosts]:
-    """Yield the hosts, of which the first has a running peer."""
+def open_hosts(mbit: int, round_trip_ms: int, release: str | None = None) -> Iterator[Hosts]:
+    """Yield the hosts, of which the first has a running peer. Both run today's code, or that of a release."""
     with permanent_folder() as base, Natlab(**dict.fromkeys(SITES, "public")) as lab, contextlib.ExitStack() as stack:
         made = [Device(host, base / f"d{index}", f"d{index}") for index, host in enumerate(lab.hosts.values())]
         for device, site in zip(made, SITES, strict=True):
             lab.limit(site, mbit, queue_ms=50)
             stack.callback(device.stop)
+        if release:
+            code = Release(FOLDER / release).unpack(base / "code")
+            compileall.compile_dir(code, quiet=1)
+            stack.enter_context(contextlib.chdir(code))  # `python -m` looks there first
+            for device in made:
+                device.variables["PYTHONPATH"] = str(code)
         if round_trip_ms:
             lab.delay(SITES[1], round_trip_ms // 2)
         yield Hosts(Desk(base, made))

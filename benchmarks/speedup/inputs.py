@@ -52,6 +52,11 @@ def write_tables(count: int) -> None:
     write_lines(count, "csv", "{},{}.@,name{}\n", 40, header="a,b,c\n")
 
 
+def write_notes(count: int) -> None:
+    for number in range(count):
+        Path(f"in/{number}.txt").write_text(random.randbytes(10_000).hex())
+
+
 def write_photos(count: int) -> None:
     scene = Image.frombytes("RGB", (400, 300), random.randbytes(360_000)).resize((4000, 3000))
     for number in range(count):

@@ -77,3 +77,29 @@ WORKLOADS = {
     ),
     "photos": _script(80, f"{_MAKE} photos; cp {HERE}/programs/photos.wit .", "photos.wit"),
 }
+
+
+def _away(name: str, count: int) -> Workload:
+    """A workload whose tasks stay off the caller's host. A script is compared with one process, not with `$jobs`."""
+    workload = WORKLOADS[name]
+    program, command, arguments = workload.meshwit.split(maxsplit=2)
+    return workload._replace(count=count, meshwit=f"{program} {command} --requires 'not home' {arguments}")
+
+
+def _python_away(count: int, kind: str, script: str) -> Workload:
+    return _python(count, kind, script)._replace(meshwit=f"python {script} away")
+
+
+_SHOUT = "'tr a-z A-Z < {} > out/{/}' ::: in/*"
+WIDE_WORKLOADS = {
+    "build": _away("build", 32),
+    "pandas": _away("pandas", 16),
+    "ffmpeg": _away("ffmpeg", 16),
+    "fits": _python_away(48, "samples", "fits.py"),
+    "film": _away("film", 32),
+    "photos": _away("photos", 60),
+    "small-runs": Workload(
+        1000, f"{_MAKE} notes", f"parallel -j$jobs {_SHOUT}", f"meshwit each --requires 'not home' {_SHOUT}"
+    ),
+    "small-calls": _python_away(1000, "notes", "notes.py"),
+}

@@ -1,0 +1,48 @@
+"""The inputs of one workload on the caller's host, and the lines that are timed on them."""
+
+from __future__ import annotations
+
+import itertools
+import sys
+
+from benchmarks.speedup.hosts import Hosts
+from benchmarks.speedup.workloads import Workload
+
+_seeds = itertools.count(1)
+
+
+class Dataset:
+    """New inputs in a folder of their own. All lines that run there must give the same result."""
+
+    def __init__(self, hosts: Hosts, workload: Workload, scale: int) -> None:
+        self._hosts, self._workload, self._expected = hosts, workload, ""
+        self._count = workload.count * scale
+        self.shell = hosts.desk.shell(f"work{(seed := next(_seeds))}")
+        self.shell(f"set -e; seed={seed} count={self._count}; mkdir in; {workload.make}")
+
+    def measure(self, line: str, cores: int = 1) -> float:
+        """Return the seconds that a line takes on the first cores."""
+        self.reset()
+        seconds = self.run(line, self._hosts.cores[:cores], jobs=cores)
+        self.check(line)
+        return seconds
+
+    def reset(self) -> None:
+        """Remove the outputs."""
+        # A virtual machine may drop idle pages within seconds, so that only some of the lines would read from disk.
+        self.shell("rm -rf out; mkdir out; sync; find in -type f -exec cat {} + > /dev/null")
+
+    def run(self, line: str, cores: list[str], *, jobs: int) -> float:
+        """Run a line on these cores, and return its seconds."""
+        pin = f"taskset -pc {','.join(cores)} $$ > /dev/null; jobs={jobs} count={self._count}"
+        done = self.shell(f"{pin}; began=$EPOCHREALTIME; {{ {line}; }} >&2 && echo $began $EPOCHREALTIME")
+        print(*done.stderr.splitlines()[-4:], sep="\n", file=sys.stderr)
+        began, ended = map(float, done.stdout.split())
+        return ended - began
+
+    def check(self, line: str) -> None:
+        """Raise RuntimeError unless the outputs are those of the first line."""
+        result = self.shell(self._workload.check).stdout
+        self._expected = self._expected or result
+        if result != self._expected or not any((self.shell.folder / "out").iterdir()):
+            raise RuntimeError(f"`{line}` gave another result")
