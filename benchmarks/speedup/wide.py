@@ -84,7 +84,7 @@ def _sample_memory(core: int) -> Iterator[list[int]]:
     samples, has_ended = [0], threading.Event()
 
     def sample() -> None:
-        while not has_ended.wait(SAMPLE_S):
+        while not has_ended.wait(min(SAMPLE_S, 0.05 * len(samples))):
             samples.append(sum(_measure_process(pid, core) for pid in psutil.pids()))
 
     (sampler := threading.Thread(target=sample)).start()

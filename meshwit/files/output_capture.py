@@ -42,9 +42,7 @@ class Capture:
         os.dup2(self.fd, 1)
         os.dup2(self.fd, 2)
         sys.stdin = open(0, encoding="utf-8", closefd=False)  # noqa: SIM115 - lives as long as the process
-        # Unbuffered, so that output of one task never appears with the next.
-        sys.stdout = _text(1)
-        sys.stderr = _text(2)
+        unbuffer_streams()
 
     def separate_stderr(self) -> None:
         """Capture stderr in a file of its own from now on."""
@@ -55,6 +53,11 @@ class Capture:
     def take(self) -> str:
         """Remove and return the joined output since the last call."""
         return join_streams(_take(self.fd), _take(self.stderr_fd) if self.stderr_fd else "")
+
+
+def unbuffer_streams() -> None:
+    """Replace stdout and stderr by streams without a buffer, so that output of one task never appears with the next."""
+    sys.stdout, sys.stderr = _text(1), _text(2)
 
 
 def _open(path: Path) -> int:

@@ -38,6 +38,7 @@ from meshwit.peer.blobs.site_import import Site
 from meshwit.peer.cache.auto_pruning import keep_pruned
 from meshwit.peer.exec.dedicated.sandbox import Sandbox
 from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.process_start import USUAL_MODULES, open_sources
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.jobs.device_interface import JobDevice
 from meshwit.peer.jobs.installation.install_holds import InstallHolds
@@ -81,6 +82,16 @@ else:  # a peer in no mesh stores no jobs
 
 HERE: Final = PeerId("here")
 """The id of a peer that is in no mesh."""
+_SERVER_MODULES: Final = (
+    "meshwit.pycall.worker.folder_mirror",
+    "meshwit.pycall.worker.file_accesses",
+    "meshwit.plugins.programs.controller",
+    "meshwit.programs.execution",
+    "meshwit.programs.view_runs",
+    "meshwit.workspace.file_view.call_server",
+    "meshwit.peer.exec.forking.template_main",
+)
+"""What the fork server imports besides the usual modules: those for copies, programs, views and templates."""
 
 
 class PeerSettings(msgspec.Struct, frozen=True):
@@ -166,6 +177,7 @@ class JobEngine:
             "codec_factory": "meshwit.peer.exec.task_loader:make_codec",
             "codec_setup": self._worker_setup(),
             "idle_s": settings.idle_s,
+            "sources": open_sources(*USUAL_MODULES, *_SERVER_MODULES),
         }
         self.install_holds = InstallHolds(settings.journal)
         self._pool = WorkerPool(settings.workers, **self._pool_options)
@@ -206,6 +218,8 @@ class JobEngine:
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
+        if sources := self._pool_options["sources"]:
+            stack.push_async_callback(sources.close)
         await stack.enter_async_context(self._pool)
         self.routes = PeerRoutes(self.me, self.blobs.folder, self.mesh.misbehaved)
         stack.callback(self.routes.close)

@@ -276,7 +276,7 @@ class CallerFolder:
             is_fenced=self.is_unrestricted and options.allows_repeats and not options.local_paths,
             is_final=not options.allows_repeats,
             alone=is_alone,
-            view=self.view if has_view else None,
+            view=self._offer_view(course, options) if has_view else None,
             local_paths=options.local_paths,
             traces_inputs=traces_inputs,
             takes_transient=self.takes_transient and not options.cache,
@@ -383,6 +383,11 @@ class CallerFolder:
             ),
         }
         return snapshot.view(needs.paths, patterns, needs.append_only), fields
+
+    def _offer_view(self, course: RunCourse, options: CommandOptions) -> ViewTerms:
+        assert self.view is not None
+        may_share = course.may_share_software and options.allows_repeats and not options.cache
+        return msgspec.structs.replace(self.view, shares_software=may_share)
 
     def _snapshot(self, audience: Audience) -> tuple[int, FolderSnapshot, Content]:
         with self._lock:

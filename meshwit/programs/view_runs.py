@@ -39,6 +39,8 @@ from meshwit.workspace.file_view.live.publisher import LiveRoute
 from meshwit.workspace.file_view.mounted_view import MountedView, ViewShape, find_exempt, find_libraries
 from meshwit.workspace.file_view.queries import CallerProfile, DescribeCaller, NeedBlobs, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
+from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink, find_shareable
+from meshwit.workspace.file_view.software.messages import BeginTask
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.observations import TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import find_roots
@@ -91,9 +93,11 @@ class _KeptView:
             try:
                 link = self.connect(host.view_access) if host.view_access else None
                 job = self._open_job(program, home, link)
-                view = self._mount(job, link, host.scratch, trace=request.trace if home else b"")
+                may_give_back = not (request.is_final or request.live)
+                task = BeginTask(request.job, request.snapshot, None if home else host.view_access, may_give_back)
+                view = self._prepare_view(job, link, host.scratch, task, trace=request.trace if home else b"")
                 if isinstance(self._source, RemoteFiles) and link:
-                    self._source.link, self._source.may_give_back = link, not (request.is_final or request.live)
+                    self._source.link, self._source.may_give_back = link, may_give_back
                 view.begin(job.caller.folder, (request.job, request.snapshot), job.caller.roots)
                 job.runs += 1
                 return self._run(_adapt(program, job), view, job, link)
@@ -105,7 +109,9 @@ class _KeptView:
 
     def _open_job(self, program: RunningProgram, home: Path | None, link: PeerLink | None) -> _Job:
         request = program.request
-        key = request.job, request.local_paths, request.traces_inputs, bool(request.live), home
+        # The files of a caller that is away are those of a stand-in, and differ from job to job.
+        may_share = bool(request.view and request.view.shares_software) and not (request.trace or request.is_away)
+        key = request.job, request.local_paths, request.traces_inputs, bool(request.live), home, may_share
         if self._job is None or self._job.key != key:
             if home is not None:
                 folder, shell = os.path.realpath(os.fsencode(home)), find_shell(program.variables.get("PATH"))
@@ -124,18 +130,31 @@ class _KeptView:
                 shape = shape._replace(libraries=find_libraries(caller.folder, caller.roots), buffers_writes=True)
             if request.live:
                 shape = shape._replace(has_live_paths=True, buffers_writes=False)
+            if may_share:
+                shape = shape._replace(shared_software=find_shareable(caller.folder, caller.roots))
             self._job = _Job(key, caller, shape)
             if isinstance(self._source, RemoteFiles):
                 self._source.begin_job()
         return self._job
 
-    def _mount(self, job: _Job, link: PeerLink | None, scratch: Path, *, trace: bytes) -> MountedView:
+    def _prepare_view(
+        self, job: _Job, link: PeerLink | None, scratch: Path, task: BeginTask, *, trace: bytes
+    ) -> MountedView:
         is_fit = not trace
         if isinstance(self._source, TracedFiles):
             self._source.is_tracing = self._source.trace == trace
             is_fit |= self._source.is_tracing
-        if self._view is not None and self._view.shape == job.shape and self._view.is_served and is_fit:
-            return self._view
+        kept = self._view
+        is_alike = kept and kept.shape == job.shape and kept.is_served and is_fit
+        if kept and is_alike and (kept.software is None or kept.software.begin(task) is None):
+            return kept
+        try:
+            return self._mount(job, link, scratch, task, trace=trace)
+        except NoSharingError:
+            job.shape = job.shape._replace(shared_software=frozenset())
+            return self._mount(job, link, scratch, task, trace=trace)
+
+    def _mount(self, job: _Job, link: PeerLink | None, scratch: Path, task: BeginTask, *, trace: bytes) -> MountedView:
         self._discard()
         if time.monotonic() - self._failure[1] < RETRY_S:
             raise NoViewError(self._failure[0])
@@ -145,14 +164,17 @@ class _KeptView:
             self._source = TracedFiles(trace) if trace else CallerFiles()
         try:
             launcher, self.spare_launcher = self.spare_launcher or LauncherLink.start(), None
-            self._view = MountedView(launcher, job.shape, self._source, scratch, job.caller.folder)
+            software = SoftwareLink(task, launcher.pid) if job.shape.shared_software else None
+            self._view = MountedView(launcher, job.shape, self._source, scratch, job.caller.folder, software=software)
         except OSError as reason:
             self._failure = describe_obstacle(reason), time.monotonic()
             raise NoViewError(self._failure[0]) from None
         self._view.launcher.watch_instructions(is_needed=job.is_traced)
         if isinstance(source := self._source, RemoteFiles):
-            self._view.guard_local_services(lambda query: source.link.ask(query))
+            self._view.intercept_calls(lambda query: source.link.ask(query))
             self._view.guard_shared_memory()
+        elif self._view.software is not None:
+            self._view.intercept_calls(None)
         threading.Thread(target=self._expire, args=(self._view,), daemon=True).start()
         return self._view
 
@@ -186,6 +208,12 @@ class _KeptView:
             stalled_s, fetched_bytes = (remote.stalls.stalled_s, remote.fetched_bytes) if remote else (0.0, 0)
             inputs = view.take_trace()
             changes, observed, read_blocks, *_ = view.finish(_choose_packer(program, job.caller), has_processes=False)
+        if view.software is not None:
+            stalled_s += view.software.use.stalled_s
+            fetched_bytes += view.software.use.fetched_bytes
+        may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
+        if reply.timed_out and may_repeat and not observed.fault and stalled_s > STALLED_SHARE_MAX * reply.seconds:
+            changes, observed.fault = {}, ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         if job.runs <= REPORTED_RUNS:
             send_quietly(link, ReportReads(read_blocks))
         if observed.fault and observed.fault.kind not in (
@@ -215,9 +243,6 @@ class _KeptView:
         if view.launcher.has_sigill or reply.status == 128 + signal.SIGILL:
             detail = f"used an instruction that the processor of {program.host.name} lacks"
             return ViewFault(ViewFaultKind.PROCESSOR, detail)
-        may_repeat = not (program.request.is_final or program.request.attachment)  # its caller waits no longer
-        if reply.timed_out and may_repeat and self._source.stalls.stalled_s > STALLED_SHARE_MAX * reply.seconds:
-            return ViewFault(ViewFaultKind.SERVING, "timed out, after waiting for files")
         errors = read_errors(view.private)
         if job.is_traced and not view.intercepts_calls and b"ptrace" in errors:  # nothing could make way for it
             return ViewFault(ViewFaultKind.PROCESSOR, f"needed ptrace, which is taken on {program.host.name}")

@@ -122,6 +122,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """None if the caller or a peer on the way has a version up to 0.1.3."""
     private_assignments: bytes = b""
     """The pickled values that `calls` lacks because they may hold passwords, by path; see `assignments.capture`."""
+    program_imports: bytes = b""
+    """The packed `ProgramImports`, for the templates of its owner's devices; empty for a named map."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only the caller's kind of system."""
@@ -147,6 +149,7 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
             removed={},
             authkey=b"",
             loaded_files=b"",
+            program_imports=b"",
             python=self.python if same_person else None,
             view=self.view if same_person else None,
             local_paths=self.local_paths if same_person else (),

@@ -23,9 +23,9 @@ START_S_MAX: Final = 1800.0
 class StartWatch:
     """Watches the start of one process. Costs nothing until a timeout expires and `has_progressed` is called."""
 
-    def __init__(self, pid: int) -> None:
+    def __init__(self, pid: int, began_at: float | None = None) -> None:
         self._pid = pid
-        self._began_at = self._checked_at = time.monotonic()
+        self._began_at = self._checked_at = time.monotonic() if began_at is None else began_at
         self._cpu_s = 0.0
 
     def has_progressed(self) -> bool:

@@ -112,6 +112,8 @@ class ViewFaultKind(enum.IntEnum):
     PROCESSOR = 6
     SERVICE = 7
     MEMORY = 8
+    SOFTWARE = 9
+    """A view that does not share its software will do. Only a caller that has allowed the sharing gets this."""
 
 
 class ViewFault(msgspec.Struct, frozen=True, array_like=True):

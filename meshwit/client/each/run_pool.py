@@ -25,6 +25,7 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.cache.auto_pruning import keep_pruned
 from meshwit.peer.exec.batches import BatchResults, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool, count_processes_max
+from meshwit.peer.exec.process_start import open_sources
 from meshwit.peer.exec.shared_directory import ProcessDirectory, scratch_root
 from meshwit.peer.monitors.keep_awake import stay_awake_while
 from meshwit.peer.protocol.items import RunningQuery
@@ -32,6 +33,8 @@ from meshwit.peer.protocol.items import RunningQuery
 PREFETCH_S_MAX: Final = 0.02
 """After a shorter run, each process gets its next one ahead. If higher, runs start visibly out of order; if lower,
 processes idle between short runs."""
+FORKED_SLOTS_MIN: Final = 3
+"""The first process has started early, on its own. With only one more, there would be nothing to share."""
 
 
 class RunPool:
@@ -41,12 +44,16 @@ class RunPool:
         self._store = store
         self._ids = itertools.count(1)
         self._stopping = asyncio.Event()
+        size = max(usable_cores(), min(jobs, count_processes_max()))
+        modules = f"{__package__}.run_worker", "meshwit.programs.view_runs", "threadpoolctl"
+        self._sources = open_sources(*modules) if size >= FORKED_SLOTS_MIN else None
         self._pool = WorkerPool(
-            max(usable_cores(), min(jobs, count_processes_max())),
+            size,
             loader=f"{__package__}.run_worker:load",
             codec=Codec([store.wire_type()]),
             codec_factory=f"{__package__}.run_worker:make_codec",
             codec_setup={"blobs": str(store.folder)},
+            sources=self._sources,
         )
         self._opened: Future[tuple[asyncio.AbstractEventLoop, Path]] = Future()
         self._thread = threading.Thread(target=asyncio.run, args=(self._serve(),), name="meshwit", daemon=True)
@@ -71,6 +78,8 @@ class RunPool:
         async with contextlib.AsyncExitStack() as stack:
             try:
                 scratch = stack.enter_context(ProcessDirectory(scratch_root()))
+                if self._sources is not None:
+                    stack.push_async_callback(self._sources.close)
                 await stack.enter_async_context(self._pool)
                 await stack.enter_async_context(stay_awake_while(lambda: self._pool.running_count > 0))
             except Exception as reason:

@@ -51,6 +51,7 @@ from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.state_capture import (
     capture_context,
+    capture_imports,
     code_version,
     environment_version,
     own_module_names,
@@ -546,6 +547,9 @@ class CallStreams:
             reuses_processes=self.reuses_processes,
             main=self._main,
         )
+        if form.activity == PICKLED.activity and self.declared is None:
+            imports = capture_imports(context, imports_main=self._main is not None)
+            context = msgspec.structs.replace(context, program_imports=imports)
         if self._peer is None:
             return context
         identity, sources = locate(tempfile.gettempdir()).identity, source_packages() if context.packages else {}

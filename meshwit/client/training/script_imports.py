@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 
-from meshwit.pycall.caller_state.state_capture import is_own_file
+from meshwit.pycall.own_code import is_own_file
 
 
 class ScriptImports:

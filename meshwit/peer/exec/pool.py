@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable, Container, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, assert_never
+from typing import TYPE_CHECKING, Any, Final, assert_never
 
 import msgspec
 
@@ -48,13 +48,15 @@ from meshwit.peer.exec.outbox import WorkerOutbox
 from meshwit.peer.exec.pool_core import POLL_S, PoolCore
 from meshwit.peer.exec.pool_crashes import KILLS_MAX, Death
 from meshwit.peer.exec.pool_state import RunRecord, Verdict
-from meshwit.peer.exec.process_start import exit_cause
+from meshwit.peer.exec.process_start import Fork, exit_cause
 from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.worker_process import GRACE_S, BusyWorker, WorkerProcess, WorkerSupervisor
 from meshwit.system import SYSTEM
-from meshwit.workspace.file_view.call_protocol import ViewedPython
+
+if TYPE_CHECKING:
+    from meshwit.peer.exec.forking.process_sources import ProcessSources
 
 MEMORY_SHARE_MAX: Final = 0.9
 """Share of the usable memory for a task without a limit of its own: the task should fail before the system kills
@@ -93,7 +95,8 @@ class WorkerPool:
         segments_bytes_max: int | None = None,
         pipe_threads: bool | None = None,
         venv: Path | None = None,
-        viewed: ViewedPython | None = None,
+        viewed: Fork | None = None,
+        sources: ProcessSources | None = None,
     ) -> None:
         """Create a pool; no process starts yet.
 
@@ -110,7 +113,8 @@ class WorkerPool:
             segments_bytes_max: memory for large buffers in transit, per direction.
             pipe_threads: use threads for the pipes, as on systems whose loop cannot watch them.
             venv: a built environment for the processes, instead of this one.
-            viewed: a caller's Python for the processes, instead of this one.
+            viewed: starts the processes with a caller's Python, instead of this one.
+            sources: forks the processes that use this Python. Its owner closes it after the pool.
         """
         self.size: Final = usable_cores() if size is None else size
         self._core = PoolCore(self.size, idle_s=idle_s)
@@ -121,6 +125,8 @@ class WorkerPool:
         self._root = directory or memory_root()
         self._config: dict[str, Any] = {"loader": loader, "codec": codec_factory, "codec_setup": codec_setup}
         self._venv, self._viewed = venv, viewed
+        self._fork = viewed or (sources.start_worker if sources and not venv else None)
+        self._templates: dict[int, Fork] = {}
         self._crew = WorkerSupervisor(self.size, self._on_frame, self._on_exit, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)
         self._effects: deque[do.Effect] = deque()
@@ -149,7 +155,7 @@ class WorkerPool:
             "segments_count_max": max(4, count_max // self.size),
         }
         if self._venv is not None or self._viewed is not None:
-            config.update(venv=self._venv, viewed=self._viewed, path=[], python_path=None)
+            config.update(venv=self._venv, path=[], python_path=None)
         self._crew.open(self._directory, config)
 
     async def __aexit__(
@@ -234,12 +240,18 @@ class WorkerPool:
         self._core.prepare(step_id, timeout_s, memory_max_bytes or self.memory_max_bytes, kills_max, tenant, tasks_max)
         self._outbox.keep(step_id, header, buffers)
 
+    def use_template(self, step_id: int, fork: Fork) -> None:
+        """Start further processes for a tenant's step in this way, instead of giving it ones that have no tenant."""
+        self._core.use_template(step_id)
+        self._templates[step_id] = fork
+
     def release(self, step_id: int) -> None:
         """Forget a step whose batches are all finished. Raises ValueError if one is not."""
         effects = self._core.release(step_id)
         self._perform(effects)
         self._outbox.forget(step_id)
         self._on_death.pop(step_id, None)
+        self._templates.pop(step_id, None)
 
     def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted | None = None) -> None:
         """Run a batch. ``on_results`` is called on the loop, in order of arrival, until the batch is finished.
@@ -375,6 +387,7 @@ class WorkerPool:
         self._perform(self._core.cancel(step_id, self._loop.time(), unbegun))
         self._outbox.forget(step_id)
         self._on_death.pop(step_id, None)
+        self._templates.pop(step_id, None)
 
     def _has_begun(self, slot: int) -> bool:
         run, worker = self._core.running(slot), self._crew.workers[slot]
@@ -455,8 +468,8 @@ class WorkerPool:
                 self._outbox.send(slot, Flush())
             case do.SendRelease(slot, step_id):
                 self._outbox.send(slot, Release(step_id))
-            case do.Spawn(slot):
-                self._spawn(slot)
+            case do.Spawn(slot, step_id):
+                self._spawn(slot, None if step_id is None else self._templates.get(step_id))
             case do.Kill(slot):
                 worker = self._crew.workers[slot]
                 if worker is not None:
@@ -466,9 +479,9 @@ class WorkerPool:
             case _:
                 assert_never(effect)
 
-    def _spawn(self, slot: int) -> None:
+    def _spawn(self, slot: int, template: Fork | None) -> None:
         try:
-            self._crew.spawn(slot)
+            self._crew.spawn(slot, template or self._fork, takes_early=not (template or self._venv or self._viewed))
         except OSError as error:
             self._effects.extend(self._core.exited(slot, Death(str(error)), self._loop.time()))
 
@@ -507,7 +520,7 @@ class WorkerPool:
         self._tick_timer = None
         now = self._loop.time()
         for slot in self._core.overdue_starts(now):
-            if (worker := self._crew.workers[slot]) is not None and worker.start_watch.has_progressed():
+            if (worker := self._crew.workers[slot]) is not None and worker.has_progressed():
                 self._core.extend_start(slot, now)
         self._perform(self._core.tick(now))
 

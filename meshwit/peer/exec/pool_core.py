@@ -86,6 +86,10 @@ class PoolCore:
             raise ValueError(f"step {step_id} is already prepared")
         self._pool.steps[step_id] = PoolStep(timeout_s, memory_max_bytes, kills_max, tenant, tasks_max)
 
+    def use_template(self, step_id: int) -> None:
+        """Let a step that has a tenant and no batch yet take only processes of that tenant; see `pool_dispatch`."""
+        self._pool.steps[step_id].has_template = True
+
     def release(self, step_id: int) -> list[Effect]:
         """Forget a step that has no open batch. Raises ValueError if it has."""
         if any(batch.step_id == step_id for batch in self._pool.batches.values()):
@@ -364,9 +368,9 @@ class PoolCore:
     def next_deadline(self) -> float | None:
         """Latest time for the next `tick`."""
         times: list[float] = []
-        starting = sum(slot.state is SlotState.STARTING for slot in self._slots)
+        is_short = bool(self._dispatch.list_unserved())
         for slot in self._slots:
-            if slot.state is SlotState.EMPTY and len(self._pool.pending) > starting:
+            if slot.state is SlotState.EMPTY and is_short:
                 times.append(slot.not_before)
             elif slot.state is SlotState.STARTING or self._is_spared(slot):
                 times.append(slot.since + START_TIMEOUT_S)

@@ -5,7 +5,7 @@ worker may steal.
 
 A Python caller's step has a **tenant**: a snapshot of its folder, environment and modules. A tenant's first run
 claims a worker process, which then runs nothing else. The process exits when another run needs its slot, or after
-its step's `tasks_max`.
+its step's `tasks_max`. A step with a **template** claims none: its processes belong to the tenant from their start.
 """
 
 from __future__ import annotations
@@ -52,13 +52,13 @@ class PoolDispatch:
                 waiting.extendleft(rest)
                 slot.running = self._send(slot, run, effects)
                 self._pool.began(run, effects)
-        starting = sum(slot.state is SlotState.STARTING for slot in self._slots)
+        unserved = self.list_unserved()
         for slot in self._slots:
-            if len(pending) > starting and slot.state is SlotState.EMPTY and slot.not_before <= now:
-                effects.append(self.spawn(slot, now))
-                starting += 1
-        if len(pending) > starting:
-            self._make_room(len(pending) - starting, is_homeless, now, effects)
+            if unserved and slot.state is SlotState.EMPTY and slot.not_before <= now:
+                effects.append(self.spawn(slot, now, unserved.pop(0)))
+        if unserved:
+            self._make_room(unserved, is_homeless, now, effects)
+        starting = len(pending) - len(unserved)
         for slot in self._slots if not yields else ():
             if len(pending) <= starting:
                 break
@@ -67,10 +67,21 @@ class PoolDispatch:
                 if ahead is not None and not slot.is_spent:
                     slot.queued = self._send(slot, self._split_for(slot, ahead)[0], effects)
 
-    def spawn(self, slot: Slot, now: float) -> Spawn:
-        """Start a worker in an empty slot."""
+    def list_unserved(self) -> list[RunRecord]:
+        """Return the waiting runs for which no process is starting."""
+        unserved = list(self._pool.pending)
+        for slot in self._slots if unserved else ():
+            if slot.state is SlotState.STARTING and (run := next((r for r in unserved if self._fits(slot, r)), None)):
+                unserved.remove(run)
+        return unserved
+
+    def spawn(self, slot: Slot, now: float, run: RunRecord | None = None) -> Spawn:
+        """Start a worker in an empty slot, for a waiting run or ahead of any."""
         slot.state, slot.since = SlotState.STARTING, now
-        return Spawn(slot.index)
+        if run is None or not self._has_template(run):
+            return Spawn(slot.index)
+        slot.tenant = self._tenant(run)
+        return Spawn(slot.index, run.step_id)
 
     def next_run(self, slot: Slot, effects: list[Effect]) -> None:
         """Make the prefetched run of a slot the one that runs."""
@@ -98,27 +109,37 @@ class PoolDispatch:
                 self.recall(slot, slot.queued, effects)
                 return
 
-    def _make_room(self, wanted: int, at_once: bool, now: float, effects: list[Effect]) -> None:
-        """End idle processes whose tenants have no work, for runs of others."""
-        wanted -= sum(slot.state is SlotState.ENDING for slot in self._slots)
+    def _make_room(self, unserved: list[RunRecord], at_once: bool, now: float, effects: list[Effect]) -> None:
+        """End the processes that can take none of the waiting runs."""
+        wanted = len(unserved) - sum(slot.state is SlotState.ENDING for slot in self._slots)
         for slot in self._slots:
-            if wanted > 0 and slot.is_idle and slot.tenant and (at_once or now >= slot.since + SPARE_S):
+            if slot.state is SlotState.STARTING:  # its template may load for long
+                is_spare = bool(slot.tenant) and not any(self._fits(slot, run) for run in self._pool.pending)
+            elif slot.tenant:
+                is_spare = slot.is_idle and (at_once or now >= slot.since + SPARE_S)
+            else:
+                is_spare = slot.is_idle and any(map(self._has_template, unserved))
+            if wanted > 0 and is_spare:
                 slot.state, slot.since = SlotState.ENDING, now
                 effects.append(Kill(slot.index))
                 wanted -= 1
                 self._passed = 0
+
+    def _has_template(self, run: RunRecord) -> bool:
+        step = self._pool.steps.get(run.step_id)
+        return step is not None and step.has_template
 
     def _tenant(self, run: RunRecord) -> str:
         step = self._pool.steps.get(run.step_id)
         return "" if step is None else step.tenant
 
     def _fits(self, slot: Slot, run: RunRecord) -> bool:
-        """True if the process in a slot has no tenant, or has the run's tenant and may still work for it."""
-        return not slot.tenant or (slot.tenant == self._tenant(run) and not slot.is_spent)
+        """True if the process in a slot can be claimed for a run, or has its tenant and may still work for it."""
+        return (slot.tenant == self._tenant(run) and not slot.is_spent) if slot.tenant else not self._has_template(run)
 
     def _may_serve(self, slot: Slot, run: RunRecord) -> bool:
         """True if a slot has a process for the run, or will have a new one."""
-        return slot.state is not SlotState.READY or self._fits(slot, run)
+        return slot.state in (SlotState.EMPTY, SlotState.ENDING) or self._fits(slot, run)
 
     def _best_slot(self, run: RunRecord, idle: list[Slot]) -> Slot | None:
         fitting = [slot for slot in idle if self._fits(slot, run)]

@@ -11,9 +11,10 @@ from meshwit.peer.exec.messages import TaskFailure
 
 
 class Spawn(msgspec.Struct, frozen=True):
-    """Start a worker process in this slot."""
+    """Start a worker process in this slot, from the template of a step if one is given."""
 
     slot: int
+    step_id: int | None = None
 
 
 class Kill(msgspec.Struct, frozen=True):

@@ -76,6 +76,7 @@ class PoolStep(msgspec.Struct):
     Attributes:
         tenant: the Python caller that it belongs to, see `pool_dispatch`; may be empty.
         tasks_max: of one worker process; 0 for any number.
+        has_template: its processes are started for it.
     """
 
     timeout_s: float | None
@@ -84,6 +85,7 @@ class PoolStep(msgspec.Struct):
     tenant: str = ""
     tasks_max: int = 0
     load_deaths: int = 0
+    has_template: bool = False
 
 
 class BatchRecord(msgspec.Struct):

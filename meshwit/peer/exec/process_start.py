@@ -4,23 +4,37 @@ before there is a pool: `meshwit run` starts some while it reads the script."""
 from __future__ import annotations
 
 import contextlib
+import importlib
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 import meshwit
 from meshwit.environments import MANIFEST
 from meshwit.system import SYSTEM
 
+if TYPE_CHECKING:
+    from meshwit.peer.exec.forking.process_sources import ProcessSources
+
 EARLY_MAX: Final = 4
 """A short job needs few worker processes; the pool starts more when there is work for them."""
 WORKER_MODULE: Final = "meshwit.peer.exec.worker_main"
-FORK_SERVER: Final = "fork-server"
-"""The argument with which that module runs `fork_server.serve`."""
+FORK_SERVER: Final = "forks"
+"""The first argument with which that module becomes the device's fork server."""
+USUAL_MODULES: Final = (
+    "meshwit.peer.exec.task_loader",
+    "meshwit.plugins.python",
+    "meshwit.pycall.worker.task_logging",
+    "cloudpickle",
+    "ctypes",
+    "email.parser",
+    "threadpoolctl",
+)
+"""What nearly every worker process imports for a Python call."""
 _WINDOWS: Final = {
     0xC0000005: "an access violation",
     0xC0000017: "lack of memory",
@@ -37,15 +51,17 @@ _HINTS: Final = {"SIGKILL": " (perhaps out of memory)", "SIGSEGV": " (invalid me
 
 
 class ChildProcess(Protocol):
-    """A `subprocess.Popen`, or a process of a `ForkServer`."""
+    """A `subprocess.Popen`, or a `RequestedProcess`, whose pid is 0 until it exists."""
 
     pid: int
     returncode: int | None
 
     def poll(self) -> int | None: ...
+    def kill(self) -> None: ...
 
 
-Fork: TypeAlias = Callable[[Sequence[int]], ChildProcess | None]
+Fork: TypeAlias = Callable[[Sequence[int], Path], ChildProcess]
+"""Starts a worker process, given its standard streams and lifeline, and the folder of its pool. Raises OSError."""
 
 
 class StartedProcess(NamedTuple):
@@ -72,14 +88,24 @@ class StartedProcess(NamedTuple):
 _early: list[StartedProcess] = []
 
 
+def open_sources(*modules: str) -> ProcessSources | None:
+    """Return sources whose server imports these modules; None on a system where forking is unsafe or impossible."""
+    if SYSTEM.name != "linux":
+        return None
+    sources: ProcessSources = importlib.import_module("meshwit.peer.exec.forking.process_sources").ProcessSources(
+        modules
+    )
+    return sources
+
+
 def start_early(count: int, module: str = WORKER_MODULE) -> None:
     """Start processes for the first pool of this process, `EARLY_MAX` at most. They end with this process."""
     with contextlib.suppress(OSError):  # the pool will report it
         _early.extend(start(subprocess.DEVNULL, module) for _ in range(min(count, EARLY_MAX)))
 
 
-def take_process(errors: IO[bytes], fork: Fork | None = None) -> StartedProcess:
-    """A live prestarted process, or a new one whose startup errors go to that file. Raises OSError."""
+def take_early() -> StartedProcess | None:
+    """Return a process that was started early and is still running, if there is one."""
     while _early:
         process = _early.pop(0)
         if process.popen.poll() is None:
@@ -87,7 +113,7 @@ def take_process(errors: IO[bytes], fork: Fork | None = None) -> StartedProcess:
         for descriptor in (process.to_worker, process.from_worker, process.lifeline):
             if descriptor >= 0:
                 os.close(descriptor)
-    return start(errors, fork=fork)
+    return None
 
 
 def start(
@@ -97,29 +123,33 @@ def start(
     *,
     has_lifeline: bool = SYSTEM.has_lifeline,
     venv: Path | None = None,
-    fork: Fork | None = None,
+    fork: Callable[[Sequence[int]], ChildProcess] | None = None,
 ) -> StartedProcess:
     """Start a process, optionally in a built environment, which blocks for about a millisecond. Raises OSError."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
         their_in, our_out = _pipe(theirs, ours)
         our_in, their_out = _pipe(ours, theirs)
-        options: dict[str, Any] = {}
-        lifeline = their_lifeline = -1
-        if has_lifeline:
-            their_lifeline, lifeline = _pipe(theirs, ours)
-            options["pass_fds"] = (their_lifeline,)
-        python = str(venv / SYSTEM.venv_python) if venv else sys.executable
+        their_lifeline, lifeline = _pipe(theirs, ours) if has_lifeline else (-1, -1)
         descriptors = their_in, their_out, errors if isinstance(errors, int) else errors.fileno(), their_lifeline
-        popen = (fork(descriptors) if fork else None) or subprocess.Popen(
-            [python, "-P", "-m", module, str(their_lifeline), *arguments],
-            stdin=their_in,
-            stdout=their_out,
-            stderr=errors,
-            **SYSTEM.python_options(worker_variables(venv), venv=venv),
-            **options,
-        )
+        child = fork(descriptors) if fork else launch(descriptors, module, arguments, venv)
         ours.pop_all()
-    return StartedProcess(popen, our_out, our_in, lifeline)
+    return StartedProcess(child, our_out, our_in, lifeline)
+
+
+def launch(
+    descriptors: Sequence[int], module: str = WORKER_MODULE, arguments: Sequence[str] = (), venv: Path | None = None
+) -> subprocess.Popen[bytes]:
+    """Start a new interpreter with these standard streams and lifeline. Raises OSError."""
+    stdin, stdout, stderr, lifeline = descriptors
+    options: dict[str, Any] = {"pass_fds": (lifeline,)} if lifeline >= 0 else {}
+    return subprocess.Popen(
+        [str(venv / SYSTEM.venv_python) if venv else sys.executable, "-P", "-m", module, str(lifeline), *arguments],
+        stdin=stdin,
+        stdout=stdout,
+        stderr=stderr,
+        **SYSTEM.python_options(worker_variables(venv), venv=venv),
+        **options,
+    )
 
 
 def worker_variables(venv: Path | None) -> dict[str, str]:

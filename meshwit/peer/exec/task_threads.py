@@ -46,7 +46,7 @@ class TaskThreads:
 
         def call(item: Any) -> Any:
             if self._cores != cores:
-                self._change(cores)
+                self.limit(cores)
             return function(item)
 
         return call
@@ -63,7 +63,8 @@ class TaskThreads:
                 if cores:
                     os.environ[name] = self.fixed_variables[name] = str(cores)
 
-    def _change(self, cores: int) -> None:
+    def limit(self, cores: int) -> None:
+        """Apply a limit now, to the loaded libraries and to later ones."""
         self.limit_fixed_pools(cores)
         self._cores = cores
         if self._limits is not None:

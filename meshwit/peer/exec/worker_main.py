@@ -55,28 +55,17 @@ from meshwit.peer.exec.messages import (
     read_to_worker,
     write_message,
 )
-from meshwit.peer.exec.process_start import FORK_SERVER
+from meshwit.peer.exec.process_start import FORK_SERVER, USUAL_MODULES
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of
 from meshwit.pycall.pickling.call_loading import CallLoading, CallWithdrawn
 from meshwit.pycall.worker.running_task import RunningTask
 from meshwit.system import SYSTEM
+from meshwit.workspace.file_view.call_protocol import TEMPLATE
 
 FLUSH_NS: Final = 5_000_000
 """Results are held back for at most about this long, provided that tasks end."""
 _POOL: Final = "pool"
-_USUAL_MODULES: Final = (
-    "meshwit.plugins.python",
-    "meshwit.pycall.worker.folder_mirror",
-    "meshwit.pycall.worker.file_accesses",
-    "meshwit.pycall.worker.task_logging",
-    "meshwit.plugins.programs.controller",
-    "meshwit.programs.execution",
-    "cloudpickle",
-    "ctypes",
-    "email.parser",
-)
-"""What the fork server imports besides the loader."""
 _USUAL_LOADER: Final = "meshwit.peer.exec.task_loader"
 
 
@@ -486,9 +475,13 @@ def _read_config(descriptor: int) -> WorkerConfig | None:
 def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUAL_LOADER) -> None:
     """Start as a worker process: move the pipes out of reach of user code, then serve."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    is_forked = sys.argv[1] in (FORK_SERVER, TEMPLATE)
     if sys.argv[1] == FORK_SERVER:
-        _import_ahead(preloaded, *_USUAL_MODULES)
-        sys.argv[1] = str(importlib.import_module("meshwit.peer.exec.dedicated.fork_server").serve())
+        _import_ahead(*sys.argv[2:])
+        sys.argv[1:] = [str(_import_object("meshwit.peer.exec.forking.device_server:serve_device")())]
+    elif sys.argv[1] == TEMPLATE:
+        _import_ahead(*USUAL_MODULES)
+        sys.argv[1:] = [str(_import_object("meshwit.peer.exec.forking.template_main:serve_template")(int(sys.argv[2])))]
     argument = sys.argv[1]
     given = msgspec.json.decode(argument, type=WorkerConfig) if argument.startswith("{") else None
     SYSTEM.die_when_closed(given.lifeline if given is not None else int(argument))
@@ -497,7 +490,8 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
     SYSTEM.set_binary(fd_in)
     SYSTEM.set_binary(fd_out)
     sys.argv[1:] = []
-    _import_ahead(preloaded)  # while the configuration is on its way
+    if not is_forked:
+        _import_ahead(preloaded)  # while the configuration is on its way
     config = given or _read_config(fd_in)
     if config is None:
         return
@@ -512,9 +506,10 @@ def main(runtime: type[WorkerRuntime] = WorkerRuntime, *, preloaded: str = _USUA
 
 
 def _import_ahead(*modules: str) -> None:
-    with contextlib.suppress(Exception), startup_imports():  # the first step will report an error
+    with startup_imports():
         for module in modules:
-            importlib.import_module(module)
+            with contextlib.suppress(Exception):  # the first step that needs it will report the error
+                importlib.import_module(module)
 
 
 class ImportClock:

@@ -18,7 +18,6 @@ import psutil
 from meshwit.files.live_output import STREAM_NAMES, OutputChunk, OutputCursor, ProgramFiles, read_chunk
 from meshwit.files.output_capture import STDERR_SUFFIX
 from meshwit.files.program_control import ProgramProgress, exchange_control
-from meshwit.lazy import lazy_module
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, encode_frame
 from meshwit.peer.exec.messages import FromWorker, TaskFailure
@@ -27,9 +26,7 @@ from meshwit.peer.exec.process_trees import ProcessTrees
 from meshwit.peer.exec.progress_page import Progress, ProgressPage, read_note
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.system import SYSTEM
-from meshwit.system.start_watch import StartWatch
-
-fork_server = lazy_module("meshwit.peer.exec.dedicated.fork_server")
+from meshwit.system.start_watch import START_S_MAX, StartWatch
 
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""
@@ -72,7 +69,8 @@ class WorkerProcess:
         config = dict(config)
         started = self._start(config, directory)
         self._popen, self._lifeline = started.child, started.lifeline
-        self.start_watch = StartWatch(self.pid)
+        self._start_watch: StartWatch | None = None
+        self._requested_at = time.monotonic()
         threads = {} if pipe_threads is None else {"threads": pipe_threads}
         self._pipes = open_pipes(
             self._loop, started.to_worker, started.from_worker, self._on_data, self._end_seen, **threads
@@ -89,19 +87,10 @@ class WorkerProcess:
             self.page = ProgressPage(self._page_path, create=True)
             ours.callback(self._clean)
             with capture_path.open("xb") as capture:
-                venv, viewed = config.pop("venv", None), config.pop("viewed", None)
-                if viewed is not None:  # its variables may be secret, so they are no argument
-                    file = directory / f"{self.name}.view"
-                    file.write_bytes(
-                        msgspec.msgpack.encode(msgspec.structs.replace(viewed, pool_folder=str(directory)))
-                    )
-                    started = process_start.start(capture, "meshwit.workspace.file_view.call_server", [str(file)])
-                else:
-                    started = (
-                        process_start.start(capture, venv=venv)
-                        if venv
-                        else process_start.take_process(capture, self._fork)
-                    )
+                venv, takes_early = config.pop("venv", None), config.pop("takes_early", False)
+                fork = self._fork and partial(_call_fork, self._fork, directory)
+                early = process_start.take_early() if takes_early else None
+                started = early or process_start.start(capture, venv=venv, fork=fork)
             ours.pop_all()
         return started
 
@@ -115,8 +104,15 @@ class WorkerProcess:
 
     @property
     def pid(self) -> int:
-        """The process id."""
+        """The process id; 0 while the process waits to be forked."""
         return self._popen.pid
+
+    def has_progressed(self) -> bool:
+        """Whether a slow start is worth waiting for. A template may wait for files without using the CPU."""
+        if not self.pid:
+            return time.monotonic() - self._requested_at < START_S_MAX
+        self._start_watch = self._start_watch or StartWatch(self.pid, self._requested_at)
+        return self._start_watch.has_progressed()
 
     @property
     def returncode(self) -> int:
@@ -176,6 +172,9 @@ class WorkerProcess:
         """End it and all processes that it started; ``on_exit`` follows."""
         if self._ended:
             return
+        if not self.pid:
+            self._kill_hard()
+            return
         self._family = SYSTEM.descendants(self.pid)
         if grace_s > 0:
             SYSTEM.end_group(self.pid, force=False)
@@ -193,7 +192,7 @@ class WorkerProcess:
     def look(self) -> None:
         """Detect an exit the pipe did not show, and truncate runaway output. Call regularly."""
         if not self._ended and self._popen.poll() is not None:
-            process_trees.kill(self.pid, self._family)
+            self._kill_hard()
             self._pipes.read_rest()
             self._end_seen()
         elif not self._ended:
@@ -215,8 +214,15 @@ class WorkerProcess:
             self._on_frame(self, message, inline)
 
     def _kill_hard(self) -> None:
-        if not self._ended:
+        if self._ended:
+            return
+        if not self.pid:
+            self._popen.poll()  # its pid may have arrived
+        if self.pid:
             process_trees.kill(self.pid, self._family)
+        else:
+            self._popen.kill()
+            self._call_later(0.0, self._reap)  # a server may still have its pipes
 
     def _end_seen(self) -> None:
         """Its pipe is closed, so it is ending. Until it is reaped, its pid and group cannot belong to another
@@ -249,6 +255,10 @@ class WorkerProcess:
         for path in (self._page_path, *self._output_paths):
             with contextlib.suppress(OSError):
                 path.unlink()
+
+
+def _call_fork(fork: process_start.Fork, directory: Path, descriptors: Sequence[int]) -> process_start.ChildProcess:
+    return fork(descriptors, directory)
 
 
 class BusyWorker(NamedTuple):
@@ -284,9 +294,7 @@ class WorkerSupervisor:
         self._on_frame = on_frame
         self._on_exit = on_exit
         self._pipe_threads = pipe_threads
-        self.make_process: Callable[..., WorkerProcess] = partial(WorkerProcess, fork=self._fork)
-        self._fork_server: Any = None
-        self._starts = 0
+        self.make_process: Callable[..., WorkerProcess] = WorkerProcess
         self._names = itertools.count(1)
         self._trees = ProcessTrees()
 
@@ -295,26 +303,19 @@ class WorkerSupervisor:
         self._directory = directory
         self._config = config
 
-    def spawn(self, slot: int) -> None:
-        """Start a process in an empty slot. Raises OSError."""
+    def spawn(self, slot: int, fork: process_start.Fork | None, *, takes_early: bool) -> None:
+        """Start a process in an empty slot, unless it `takes_early` one that is waiting. Raises OSError."""
         self._directory.restore()
         name = f"w{next(self._names)}"
         self.workers[slot] = self.make_process(
-            {**self._config, "segments_name": name},
+            {**self._config, "segments_name": name, "takes_early": takes_early},
             self._directory.path,
             name,
             partial(self._on_frame, slot),
             partial(self._handle_exit, slot),
             pipe_threads=self._pipe_threads,
+            fork=fork,
         )
-
-    def _fork(self, descriptors: Sequence[int]) -> process_start.ChildProcess | None:
-        """The server starts when a process is first replaced. Many pools never get there."""
-        self._starts += 1
-        if self._starts == len(self.workers) + 1 and SYSTEM.name == "linux" and hasattr(os, "pidfd_open"):
-            with contextlib.suppress(OSError):
-                self._fork_server = fork_server.ForkServer()
-        return self._fork_server.fork(descriptors) if self._fork_server else None
 
     def look(self, memory_max_bytes: Callable[[int], int | None]) -> list[BusyWorker]:
         """Observe the busy worker processes, given the limit of each slot. One that has ended leaves its slot."""
@@ -332,15 +333,13 @@ class WorkerSupervisor:
         return [BusyWorker(slot, at.serial, at.position, at.ran_s(now_ns), memory[pid]) for slot, pid, at in busy]
 
     async def wait_for_exits(self) -> None:
-        """Wait, for a limited time, until every slot is empty, and end the fork server."""
+        """Wait, for a limited time, until every slot is empty."""
         loop = asyncio.get_running_loop()
         give_up = loop.time() + _END_S
         while any(worker is not None for worker in self.workers) and loop.time() < give_up:
             await asyncio.sleep(_LOOK_S)
             for worker in filter(None, self.workers):
                 worker.look()
-        if self._fork_server is not None:
-            self._fork_server.close()
 
     def _handle_exit(self, slot: int, worker: WorkerProcess) -> None:
         at = worker.progress()

@@ -1,6 +1,7 @@
 """Decides what follows when a Python call fails in a file view on this device. Shell.
 
 A step leaves its view if the caller's Python cannot serve it here. It then runs as it would on a device without views.
+A step whose call has changed the software only stops sharing that with other slots.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ _REMEDY: Final = (
     "to avoid that, let each call write and close files of its own; "
     "if a file is only a library's cache or log, set MESHWIT_TOOL_STATE to its path"
 )
+_OF_SOFTWARE: Final = "SoftwareForeignFileError"
 _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 
 
@@ -29,6 +31,7 @@ _MISSING_MODULE: Final = re.compile(r"No module named '(\w+)'")
 class _Step:
     leave: Callable[[str], None] | None
     is_last_resort: bool
+    unshare: Callable[[], None] | None
     has_left: bool = False
     viewed_batches: set[int] = field(default_factory=set)
     outdated: Counter[int] = field(default_factory=Counter)
@@ -47,14 +50,22 @@ class StepViews:
         self._refuse, self._notify = refuse, notify
         self._steps: dict[int, _Step] = {}
 
-    def open(self, number: int, leave: Callable[[str], None] | None, *, is_last_resort: bool = False) -> None:
+    def open(
+        self,
+        number: int,
+        leave: Callable[[str], None] | None,
+        unshare: Callable[[], None] | None = None,
+        *,
+        is_last_resort: bool = False,
+    ) -> None:
         """Follow a step.
 
         Args:
             leave: prepares it without a view, for a reason; None if it requires one.
+            unshare: prepares it with views that share no software.
             is_last_resort: no other device would repeat a call that the view refuses, so the step then leaves it.
         """
-        self._steps[number] = _Step(leave, is_last_resort)
+        self._steps[number] = _Step(leave, is_last_resort, unshare)
 
     def close(self, number: int) -> None:
         """Forget a step."""
@@ -80,6 +91,10 @@ class StepViews:
                 self._refuse(number, "has a processor that lacks an instruction of the caller's software")
             elif failure.type.endswith("OutdatedForeignFileError") and step.outdated[item] < OUTDATED_MAX:
                 step.outdated[item] += 1
+            elif failure.type.endswith(_OF_SOFTWARE):
+                if (unshare := step.unshare) and not step.has_left:
+                    step.unshare = None
+                    unshare()
             elif step.leave and (reason := _explain_leaving(failure, is_last_resort=step.is_last_resort)):
                 if not step.has_left:
                     step.has_left = True
@@ -95,7 +110,7 @@ class StepViews:
         if cause and cause not in step.reported and len(step.reported) < REPORTED_MAX:
             step.reported.add(cause)
             self._notify(number, f"a call was discarded with all that it wrote, because it {cause}")
-            if len(step.reported) == 1:
+            if len(step.reported) == 1 and not failure.type.endswith(_OF_SOFTWARE):
                 self._notify(number, _REMEDY)
 
 

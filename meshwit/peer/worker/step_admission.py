@@ -305,7 +305,7 @@ class StepAdmission:
 
 
 def _describe_calling(calling: CallerContext) -> dict[str, Any]:
-    fields = msgspec.structs.asdict(calling) | {"view": None}
+    fields = msgspec.structs.asdict(calling) | {"view": None, "program_imports": b""}
     structured = "python", "source_packages", "imports", "system"
     return fields | {name: msgspec.to_builtins(fields[name]) for name in structured}
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import array
 import asyncio
+import contextlib
 import math
 import os
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, assert_never
@@ -54,6 +55,7 @@ from meshwit.peer.worker.output_streaming import EarlyOutputs
 from meshwit.peer.worker.slot_reservations import SlotReservations
 from meshwit.peer.worker.step_admission import LeaderStanding, StepAdmission, StepRefusedError, TaskSetup
 from meshwit.peer.worker.step_environments import StepEnvironments
+from meshwit.peer.worker.step_templates import StepTemplates
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.usage_meter import UsageMeter
 from meshwit.plugins.programs.versions import RunCommand, run_unconfined, unmet_programs
@@ -61,7 +63,7 @@ from meshwit.plugins.registry import Registry
 from meshwit.requirements.resources import NO_SUPPLY, ResourceSupply
 from meshwit.system.sandbox.policy import search_path
 from meshwit.workspace.file_view.availability import FILE_VIEW, UNGUARDED, UNGUARDED_NOTE, ViewAccess
-from meshwit.workspace.file_view.call_protocol import ViewedPython
+from meshwit.workspace.file_view.call_protocol import TEMPLATE, ViewedPython
 from meshwit.workspace.file_view.credentials import find_missing_path
 from meshwit.workspace.file_view.view_or_copy import explain_copying
 from meshwit.workspace.file_view.view_variables import select_own
@@ -75,6 +77,7 @@ SANDBOX_MEMORY_SHARE = 0.75
 """The part of the memory for tasks that is divided among sandboxes, by their cores; the rest stays with the owner."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
+_PARTS_SEARCHED = 4
 
 _device_paths = lazy_module("meshwit.system.mounting.device_paths")
 
@@ -135,6 +138,9 @@ class WorkerService:
         self.environments = StepEnvironments(self._spawn, self._announce, self._refuse)
         self._views = StepViews(lambda *refusal: self._loop.call_soon(self._refuse, *refusal), self._notify_caller)
         self._pool_options = pool_options or {}
+        scratch = self._pool_options.get("codec_setup", {}).get("scratch", "")
+        self._templates = StepTemplates(self._pool_options.get("sources"), scratch)
+        self._bytes_of = bytes_of
         self._sandbox = sandbox
         self._sandboxed: set[int] = set()
         self.admission = StepAdmission(
@@ -175,6 +181,7 @@ class WorkerService:
         for task in self._tasks:
             task.cancel()
         self.environments.close()
+        self._templates.close()
 
     # --- leaders -----------------------------------------------------------------------------------------------
 
@@ -488,11 +495,15 @@ class WorkerService:
 
             def move(venv: Path) -> None:
                 self._count_exactly(effect.number)
+                self._templates.close(effect.number)
                 kept_for = None if opened.resources.gpu_count else (venv, tenant)
                 prepare(setup.fields, partial(WorkerPool, 1, venv=venv, **self._pool_options), kept_for=kept_for)
 
             def prepare_without_view(reason: str = "") -> None:
                 prepare(setup.fields, make_pool)
+                self._templates.close(effect.number)
+                if tenant and make_pool is None and not is_remote:
+                    self._templates.open_at_home(effect.number, opened)
                 if step and standing.is_owners and opened.calling and opened.calling.python:
                     self.environments.open(step, opened.calling.python, move, is_local=standing.own)
                 if step and reason:
@@ -530,17 +541,30 @@ class WorkerService:
             trace=calling.trace if is_home else b"",
             report=calling.report if is_home else b"",
         )
-        shape = viewed.access, viewed.local_paths, viewed.live_paths, viewed.is_training
         self._count_exactly(step.number)
         if UNGUARDED in self.capabilities and not (viewed.is_training or is_home):
             self._loop.call_soon(self._announce, step, UNGUARDED_NOTE)
+        variables = paths.add_drivers(variables)
+        fields = self.admission.move_into_view(setup, opened, variables)
+
+        def prepare_views(python: ViewedPython, template: ViewedPython | None) -> None:
+            fork = self._templates.open_in_view(step.number, opened, python, variables, template)
+            shape = python.access, python.local_paths, python.live_paths, python.is_training, python.shares_software
+            kept_for = None if opened.resources.gpu_count else shape
+            prepare(fields, partial(WorkerPool, 1, viewed=fork, **self._pool_options), kept_for=kept_for)
+
         may_leave = is_home or not calling.view.terms.is_required
-        self._views.open(step.number, leave if may_leave else None, is_last_resort=is_home or calling.is_away)
-        prepare(
-            self.admission.move_into_view(setup, opened, paths.add_drivers(variables)),
-            partial(WorkerPool, 1, viewed=viewed, **self._pool_options),
-            kept_for=None if opened.resources.gpu_count else shape,
-        )
+        unshare = partial(prepare_views, viewed, None)
+        self._views.open(step.number, leave if may_leave else None, unshare, is_last_resort=is_home or calling.is_away)
+        # A named map must observe all that its calls read, and the others cannot be repeated.
+        if calling.traces_inputs or calling.is_away or viewed.is_training or opened.once:
+            unshare()
+            return
+        shared = msgspec.structs.replace(viewed, shares_software=UNGUARDED not in self.capabilities, job=opened.job)
+        # A template outlasts its first program, so it asks through whichever step of that leader is running.
+        lasting = self.view_access(step.number, step.leader, TEMPLATE)
+        template = msgspec.structs.replace(shared, access=lasting, live_paths=())
+        prepare_views(shared, None if opened.resources.gpu_count else template)  # CUDA reads its variable only once
 
     def _announce(self, step: HostedStep, note: str) -> None:
         if self.host.hosted(step.number) is step:
@@ -577,6 +601,7 @@ class WorkerService:
         self._sandboxed.discard(number)
         self.environments.close(number)
         self._views.close(number)
+        self._templates.close(number)
         for batch in [batch for batch, step in self._step_of.items() if step == number]:
             self._forget(batch)  # the pool reports nothing more of it
         if self._unprepared.pop(number, None) is not None:
@@ -616,10 +641,19 @@ class WorkerService:
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
         batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)
         try:
+            if template := self._templates.note_batch(effect.step, partial(self._read_pickles, effect)):
+                self.pools.use_template(effect.step, template)
             self.pools.submit(batch, self._on_results, self._on_begun)
         except (ValueError, CodecError, OSError) as reason:  # no pool has the step, or none can be made
             self._forget(effect.number)
             self._loop.call_soon(self._refuse, effect.step, str(reason))
+
+    def _read_pickles(self, effect: do.SubmitBatch) -> Iterator[Buffer]:
+        """Yield the first parts of a batch. A large function travels in a buffer or a blob of its own."""
+        yield from (effect.batch.header, *effect.buffers[:_PARTS_SEARCHED])
+        for name, _ in effect.batch.blobs[:_PARTS_SEARCHED]:
+            with contextlib.suppress(OSError):
+                yield self._bytes_of(name)
 
     def _on_begun(self, number: int) -> None:
         if self.meter is not None and (step := self.host.hosted(self._step_of.get(number, 0))) is not None:

@@ -59,15 +59,24 @@ def _effective(imports: list[MainImport]) -> list[MainImport]:
 
 def _imported_names() -> dict[str, bool]:
     """The loaded modules that the main file or the notebook imports, each with True if it is unused."""
-    names = vars(sys.modules["__main__"])
-    is_notebook = "get_ipython" in names and isinstance(names.get("_ih"), list)
-    found: dict[str, bool] = {}
-    for source in list(names["_ih"]) if is_notebook else [_read_main(str(names.get("__file__")))]:
+    found, is_notebook = dict[str, bool](), _is_notebook()
+    for source in list_main_sources():
         for module, is_unused in _imports_in(source):
             package = module.partition(".")[0]
             if module in sys.modules and package not in sys.stdlib_module_names and package != "meshwit":
                 found[module] = found.get(module, True) and is_unused and not is_notebook  # later cells may use it
     return found
+
+
+def list_main_sources() -> list[str | bytes]:
+    """Return the source of the main file, or the cells that a notebook has run."""
+    names = vars(sys.modules["__main__"])
+    return list(names["_ih"]) if _is_notebook() else [_read_main(str(names.get("__file__")))]
+
+
+def _is_notebook() -> bool:
+    names = vars(sys.modules["__main__"])
+    return "get_ipython" in names and isinstance(names.get("_ih"), list)
 
 
 @lru_cache(1)

@@ -20,7 +20,8 @@ from zipimport import zipimporter
 
 from meshwit.environments.caller import editable_metadata
 from meshwit.pycall.caller_state.module_edits import file_state
-from meshwit.pycall.caller_state.state_capture import edited_modules, is_own_file, own_module_names, own_modules
+from meshwit.pycall.caller_state.state_capture import edited_modules, own_module_names, own_modules
+from meshwit.pycall.own_code import is_own_file
 from meshwit.pycall.worker.loaded_code import is_compiled
 
 PACKAGE_BYTES_MAX: Final = 32 * 1024 * 1024

@@ -11,7 +11,6 @@ import contextlib
 import multiprocessing
 import os
 import sys
-import sysconfig
 import threading
 import uuid
 from collections.abc import Mapping, Sequence
@@ -21,6 +20,7 @@ from typing import Final
 
 from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.caller_context import CallerContext
+from meshwit.pycall.caller_state.import_capture import describe_imports
 from meshwit.pycall.caller_state.main_file import MainFile
 from meshwit.pycall.caller_state.main_imports import MAIN_IMPORTS
 from meshwit.pycall.caller_state.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, warn_stale_imports
@@ -29,16 +29,13 @@ from meshwit.pycall.caller_state.process_settings import PROCESS_SETTINGS
 from meshwit.pycall.caller_state.watched_names import WatchedNames
 from meshwit.pycall.caller_system import describe_system
 from meshwit.pycall.function_calls import pack_initializer
+from meshwit.pycall.own_code import is_own_file
 from meshwit.pycall.pickling.main_import import MAIN_MODULES
 from meshwit.system import SYSTEM
 
 SOURCE_BYTES_MAX: Final = 1024 * 1024
 """Above this size, streams carry only edited modules; a process started after a later edit reads the file."""
 _RUN: Final = uuid.uuid4().hex
-_INSTALLED: Final = tuple(
-    {os.path.join(sysconfig.get_path(name), "") for name in ("stdlib", "platstdlib", "purelib", "platlib")}
-)
-_PACKAGES: Final = ("site-packages", "dist-packages")
 _NEVER_OWN: Final = (*MAIN_MODULES, "meshwit")
 
 
@@ -196,6 +193,15 @@ def capture_context(
     )
 
 
+def capture_imports(context: CallerContext, *, imports_main: bool) -> bytes:
+    """Return the `program_imports` for a snapshot that was just taken."""
+    if SYSTEM.name != "linux":
+        return b""
+    sources = {each.name: each.code for part in _edits.code(_code.modules()) for each in part}
+    own_path = [folder for folder in context.path if is_own_file(os.path.join(folder, ""))]
+    return describe_imports(sources, own_path, context.initializer, imports_main=imports_main).pack()
+
+
 def _folder_of(module: ModuleType) -> str:
     """The folder in which a module was found; the caller may have left it since."""
     file = Path(str(module.__file__)).absolute()
@@ -236,8 +242,3 @@ def _loaded_user_modules() -> dict[str, ModuleType]:
 def _is_own(name: str, module: ModuleType) -> bool:
     file = getattr(module, "__file__", None)
     return name.partition(".")[0] not in _NEVER_OWN and isinstance(file, str) and is_own_file(file)
-
-
-def is_own_file(file: str) -> bool:
-    """True if a file belongs neither to Python nor to an installed package."""
-    return not file.startswith(_INSTALLED) and not any(part in _PACKAGES for part in Path(file).parts)

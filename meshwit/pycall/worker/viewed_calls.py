@@ -40,6 +40,10 @@ class UnviewableForeignFileError(ForeignFileError):
     """The call needs something that a view lacks."""
 
 
+class SoftwareForeignFileError(ForeignFileError):
+    """The call needs a view that does not share its software."""
+
+
 class ViewedCalls:
     """Connects the calls of this process to the server of its view.
 
@@ -143,6 +147,7 @@ class ViewedCalls:
         if fault:
             kinds = _observations.ViewFaultKind
             errors = {kinds.CHANGED: OutdatedForeignFileError, kinds.UNSUPPORTED: UnviewableForeignFileError}
+            errors[kinds.SOFTWARE] = SoftwareForeignFileError
             raise errors.get(fault[0], ForeignFileError)(f"{NEEDS_HOME}, since it {fault[1]}") from None
 
     def _request(self, *message: object) -> Any:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import errno
+import itertools
 import os
 import stat
 import struct
@@ -110,11 +111,13 @@ class FuseFilesystem(Protocol):
         thread: of the program that makes the current request.
         entry_s: how long the kernel may cache the name that was last returned; None for ever.
         buffers_writes: the kernel collects small writes until a file is closed, and owns its size and time.
+        sees_opens: if not, `open` and `open_folder` raise ENOSYS, and the handle of a file or folder is its node.
     """
 
     thread: int
     entry_s: int | None
     buffers_writes: bool
+    sees_opens: bool
 
     def lookup(self, folder: int, name: bytes) -> NodeAttributes | None: ...
     def forget(self, node: int, lookups: int) -> None: ...
@@ -146,6 +149,14 @@ def pack_names(names: Iterable[tuple[bytes, int]]) -> list[bytes]:
         _NAME.pack(_UNKNOWN_INODE, place, len(name), mode >> 12) + name + bytes(-len(name) % 8)
         for place, (name, mode) in enumerate(names, 1)
     ]
+
+
+def take_names(records: list[bytes], offset: int, size: int) -> bytes:
+    """Return as many of the records from `pack_names` as fit in one reply."""
+    # No record is shorter than 32 bytes.
+    records = records[offset : offset + size // 32]
+    count = sum(end <= size for end in itertools.accumulate(map(len, records)))
+    return b"".join(records[:count])
 
 
 class FuseConnection:
@@ -194,7 +205,7 @@ class FuseConnection:
             _Opcode.LISTXATTR: self._list_extended_attributes,
             _Opcode.INIT: self._initialize,
             _Opcode.OPENDIR: lambda node, _: _OPENED.pack(files.open_folder(node), 0),
-            _Opcode.READDIR: lambda _, body: files.list_folder(*_RANGE.unpack_from(body)),
+            _Opcode.READDIR: lambda node, body: files.list_folder(*self._read_range(node, body)),
             _Opcode.RELEASEDIR: self._release,
             _Opcode.ACCESS: self._check_access,
             _Opcode.CREATE: self._create,
@@ -241,10 +252,10 @@ class FuseConnection:
         """
         self._send(_INVALIDATE_ENTRY, 0, struct.pack("<QII", folder, len(name), not drop) + name + b"\0")
 
-    def expire_attributes(self, node: int) -> None:
-        """Make the kernel ask for the attributes of a node again."""
+    def expire_attributes(self, node: int, *, with_listing: bool = False) -> None:
+        """Make the kernel ask for the attributes of a node again, and optionally for the names in a folder."""
         # A negative offset leaves the cached pages alone.
-        self._send(_INVALIDATE_INODE, 0, struct.pack("<Qqq", node, -1, 0))
+        self._send(_INVALIDATE_INODE, 0, struct.pack("<Qqq", node, 0 if with_listing else -1, 0))
 
     def _send(self, code: int, unique: int, body: bytes) -> None:
         try:
@@ -273,6 +284,8 @@ class FuseConnection:
         limits = background_requests_max, congested_from, _WRITE_BYTES_MAX, time_unit_ns, pages_max, map_alignment
         self._files.buffers_writes &= self.minor >= _FLUSHES_MINOR
         wanted = _FEATURES | (_WRITEBACK_CACHE if self._files.buffers_writes else 0)
+        if not self._files.sees_opens:  # the kernel would leave the truncation to a request that it does not make
+            wanted &= ~_ATOMIC_O_TRUNC
         return struct.pack("<4I2H2I2H32x", 7, EXPIRES_MINOR, read_ahead, offered & wanted, *limits)
 
     def _lookup(self, folder: int, body: memoryview) -> bytes:
@@ -336,8 +349,12 @@ class FuseConnection:
         self._files.rename(folder, name, int.from_bytes(body[:8], "little"), new_name, flags)
         return b""
 
-    def _write(self, _: int, body: memoryview) -> bytes:
+    def _read_range(self, node: int, body: memoryview) -> tuple[int, int, int]:
         handle, offset, size = _RANGE.unpack_from(body)
+        return handle if self._files.sees_opens else node, offset, size
+
+    def _write(self, node: int, body: memoryview) -> bytes:
+        handle, offset, size = self._read_range(node, body)
         self._files.write(handle, offset, body[40 : 40 + size])
         return struct.pack("<I4x", size)
 

@@ -7,9 +7,12 @@ library, which also makes it start quickly.
 It obeys the process at the other end of a socket, which serves the mount:
 
     ("mount", user, group, folder)              -> ("mounted",), with the descriptor of /dev/fuse
+    ("clone", path)                             -> ("cloned",), with a descriptor of that folder of the mount
+    ("examine", paths)                          -> ("examined",), once the kernel has their attributes
+    ("attach", target), with such a descriptor  -> ("attached",)
     ("enter", [(source, target), ...])          -> ("entered",)
     ("cover", folder, lower, kept)              -> ("covered",), with a descriptor; see `LauncherLink.cover`
-    ("intercept",)                              -> ("intercepting",), with a descriptor for `intercepted_calls`
+    ("intercept", connections, moves)           -> ("intercepting",), with a descriptor for `intercepted_calls`
     ("watch", whether)                          -> ("watching",); see `_watch`
     ("spawn", arguments, folder, variables, umask), with descriptors
                                                 -> ("started", pid), then ("ended", code, has_descendants, has_sigill)
@@ -49,11 +52,15 @@ _PR_SET_CHILD_SUBREAPER = 36
 _PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "armv7l": 218, "i686": 217}
 """Numbers of the system call, which only some C libraries wrap."""
 CONNECT = {"x86_64": 42, "aarch64": 203}
+MOVES = {"x86_64": ((82, 86), (264, 265, 316)), "aarch64": ((), (37, 38, 276))}
+"""The numbers of `rename` and `link`, and of their variants that take folder descriptors."""
+_OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 428, 429, -100, 1, 4
+"""These calls have the same numbers on all processors, and exist from Linux 5.2 on."""
 _SECCOMP = {"x86_64": (317, 101, 0xC000003E), "aarch64": (277, 117, 0xC00000B7)}
 """The numbers of `seccomp` and `ptrace`, and of the architecture."""
 _O_PATH = 0o10000000
 """See `linux_constants`, which this program cannot import."""
-_DESCRIPTORS_MAX = 8
+_DESCRIPTORS_MAX = 32
 _PTRACE_CONT, _PTRACE_SEIZE, _PTRACE_LISTEN, _TRACE_FORKS, _EVENT_STOP = 7, 0x4206, 0x4208, 6, 128
 PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_DETACH, _PTRACE_INTERRUPT = 0, 16, 17, 0x4207
 _WAIT_FOR_ALL = 0x40000000
@@ -74,7 +81,7 @@ def receive_message(channel: socket.socket) -> tuple[tuple[Any, ...], list[int]]
     head, descriptors, _, _ = socket.recv_fds(channel, 4, _DESCRIPTORS_MAX)
     for descriptor in descriptors:
         os.set_inheritable(descriptor, False)
-    size, data = int.from_bytes(head, "little"), b""
+    size, data = int.from_bytes(head, "little"), bytearray()
     while len(data) < size and (more := channel.recv(size - len(data))):
         data += more
     if not data or len(data) < size:
@@ -144,6 +151,24 @@ class ViewLauncher:
             self._folder = folder
             send_message(self._channel, ("mounted",), [device.fileno()])
 
+    def _clone(self, path: bytes) -> None:
+        """Hand out a mount that is attached nowhere. Unlike a bind mount, it can cross into another namespace."""
+        flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
+        tree = _call("syscall", ctypes.c_long(_OPEN_TREE), ctypes.c_long(_AT_FDCWD), self._folder + path, flags)
+        send_message(self._channel, ("cloned",), [tree])
+        os.close(tree)
+
+    def _examine(self, paths: Sequence[bytes]) -> tuple[str]:
+        for path in paths:
+            with contextlib.suppress(OSError):
+                os.lstat(self._folder + path)
+        return ("examined",)
+
+    def _attach(self, target: bytes, descriptors: Sequence[int]) -> tuple[str]:
+        place = ctypes.c_long(_AT_FDCWD), self._folder + target
+        _call("syscall", ctypes.c_long(_MOVE_MOUNT), descriptors[0], b"", *place, _MOVE_MOUNT_F_EMPTY_PATH)
+        return ("attached",)
+
     def _enter(self, binds: Sequence[tuple[bytes, bytes]]) -> tuple[str]:
         for source, target in binds:
             _call("mount", source, self._folder + target, None, ctypes.c_ulong(_MS_RBIND), None)
@@ -190,14 +215,16 @@ class ViewLauncher:
             mounts.pop_all()
             send_message(self._channel, ("covered",), [written])
 
-    def _intercept(self) -> None:
+    def _intercept(self, connections: bool, moves: bool) -> None:
         """Have the calls of `_build_filter` wait for the server. Before Linux 5.5, it could not let one continue."""
         system = os.uname()
         version = [int(part) for part in system.release.replace("-", ".").split(".")[:2] if part.isdigit()]
         if system.machine not in _SECCOMP or version < [5, 5]:
             raise OSError(errno.ENOSYS, "")
         seccomp = _SECCOMP[system.machine][0]
-        steps = _build_filter(system.machine, is_watching=self._is_watching)
+        calls = [CONNECT[system.machine]] if connections else []
+        calls += [number for numbers in MOVES[system.machine] for number in numbers] if moves else []
+        steps = _build_filter(system.machine, calls, is_watching=self._is_watching)
         code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
         set_filter, with_listener_at_full_speed = 1, 12
         program = struct.pack("HP", len(steps), ctypes.addressof(code))
@@ -279,8 +306,8 @@ class ViewLauncher:
         return ("cleared",)
 
 
-def _build_filter(machine: str, *, is_watching: bool) -> list[tuple[int, int, int, int]]:
-    """Build a BPF program that selects `connect`, and while programs are traced, the calls that begin another trace.
+def _build_filter(machine: str, calls: Sequence[int], *, is_watching: bool) -> list[tuple[int, int, int, int]]:
+    """Build a BPF program that selects these calls, and while programs are traced, those that begin another trace.
 
     A step is an operation, the steps to skip if its test holds, those to skip otherwise, and an operand.
     """
@@ -288,8 +315,9 @@ def _build_filter(machine: str, *, is_watching: bool) -> list[tuple[int, int, in
     load, compare = 0x20, 0x15
     number_at, arch_at, first_argument_at = 0, 4, 16
     notify, allow = (6, 0, 0, 0x7FC00000), (6, 0, 0, 0x7FFF0000)
-    steps = [(load, 0, 0, arch_at), (compare, 1, 0, arch), allow]
-    steps += [(load, 0, 0, number_at), (compare, 0, 1, CONNECT[machine]), notify]
+    steps = [(load, 0, 0, arch_at), (compare, 1, 0, arch), allow, (load, 0, 0, number_at)]
+    for number in calls:
+        steps += [(compare, 0, 1, number), notify]
     if is_watching:
         steps += [(compare, 1, 0, ptrace), allow, (load, 0, 0, first_argument_at)]
         for request in (PTRACE_TRACEME, _PTRACE_ATTACH, _PTRACE_SEIZE):

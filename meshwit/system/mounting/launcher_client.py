@@ -61,14 +61,25 @@ class LaunchedProcess:
 class LauncherLink:
     """Commands a launcher. Methods raise OSError.
 
+    Args:
+        device_root: where the launcher finds the root folder of this device, if it is within another view.
+
     Attributes:
         has_descendants: processes outlived the last program.
         has_sigill: one of its processes was seen to die of an illegal instruction.
     """
 
-    def __init__(self, channel: socket.socket, process: subprocess.Popen[bytes] | None = None) -> None:
+    def __init__(
+        self, channel: socket.socket, process: subprocess.Popen[bytes] | None = None, device_root: bytes = b""
+    ) -> None:
         self.has_descendants = self.has_sigill = False
-        self._channel, self._process = channel, process
+        self._channel, self._process, self._device_root = channel, process, device_root
+
+    @property
+    def pid(self) -> int:
+        """The launcher's process id, if this link has started it."""
+        assert self._process is not None
+        return self._process.pid
 
     @classmethod
     def start(cls) -> LauncherLink:
@@ -77,7 +88,7 @@ class LauncherLink:
         with theirs, contextlib.ExitStack() as stack:
             stack.enter_context(ours)
             process = subprocess.Popen(
-                build_command(theirs),
+                build_command(theirs.fileno()),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 cwd="/",
@@ -99,19 +110,35 @@ class LauncherLink:
 
     def mount(self, user: int, group: int, folder: Path) -> int:
         """Mount on an empty folder, and return the descriptor that serves the mount."""
-        return self._request(("mount", user, group, os.fsencode(folder)))[1][0]
+        return self._request(("mount", user, group, self._locate(os.fsencode(folder))))[1][0]
+
+    def clone(self, folder: bytes) -> int:
+        """Return a descriptor of a folder of the mount, which one other launcher can `attach`."""
+        return self._request(("clone", folder))[1][0]
+
+    def examine(self, paths: Sequence[bytes]) -> None:
+        """Have the kernel ask for those attributes of these paths of the mount that it lacks."""
+        self._request(("examine", list(paths)))
+
+    def attach(self, clone: int, target: bytes) -> None:
+        """Put a folder of another mount over a path of this one. Call it before `enter`."""
+        self._request(("attach", target), [clone])
 
     def enter(self, binds: Sequence[tuple[bytes, bytes]]) -> None:
         """Put paths of this device over paths of the mount, which then becomes the root."""
-        self._request(("enter", list(binds)))
+        self._request(("enter", [(self._locate(source), target) for source, target in binds]))
+
+    def _locate(self, path: bytes) -> bytes:
+        # Within another view, an absolute link would lead to the caller's files.
+        return self._device_root + os.path.realpath(path) if self._device_root else path
 
     def cover(self, folder: bytes, lower: bytes, kept: Sequence[bytes]) -> int:
         """Replace a folder, but for the `kept` paths in it, by a tmpfs over `lower`. Returns the tmpfs's descriptor."""
         return self._request(("cover", folder, lower, list(kept)))[1][0]
 
-    def intercept_calls(self) -> int:
+    def intercept_calls(self, *, connections: bool = True, moves: bool = False) -> int:
         """Return a descriptor that `answer_calls` must serve from now on. Call it after `watch_instructions`."""
-        return self._request(("intercept",))[1][0]
+        return self._request(("intercept", connections, moves))[1][0]
 
     def watch_instructions(self, *, is_needed: bool) -> None:
         """Set whether `has_sigill` covers all processes of further programs, by tracing them."""
@@ -143,6 +170,10 @@ class LauncherLink:
         with contextlib.suppress(ConnectionResetError):
             self._request(("exec", list(map(os.fsencode, arguments)), os.fsencode(folder), _encode(variables)))
 
+    def resume(self, folder: Path) -> None:
+        """Let a `ForkedLauncher` go on with its own program."""
+        self._request(("resume", os.fsencode(folder)))
+
     def await_end(self) -> int:
         """The exit code of the running program, negative for a signal."""
         _, code, self.has_descendants, self.has_sigill = launcher.receive_message(self._channel)[0]
@@ -169,10 +200,10 @@ class LauncherLink:
         return reply, received
 
 
-def build_command(channel: socket.socket) -> list[str]:
+def build_command(channel: int) -> list[str]:
     """The command for a launcher that inherits this socket."""
     prefix = [str(PROFILED_ENV)] if is_restricted() and PROFILED_ENV.exists() else []
-    return [*prefix, sys.executable, "-I", "-S", launcher.__file__, str(channel.fileno())]
+    return [*prefix, sys.executable, "-I", "-S", launcher.__file__, str(channel)]
 
 
 def _encode(variables: Mapping[str, str]) -> dict[bytes, bytes]:

@@ -61,6 +61,7 @@ class RunCourse(NamedTuple):
         replaceable: files that its earlier tries left.
         cause: why it is no longer `ANYWHERE`; it completes "it ...".
         may_view: it may run in a file view.
+        may_share_software: its view may use the device's software mount, where reads are not observed.
         was_in_view: its discarded attempt was, so any change can conflict with its next one.
         is_recalled: it has moved to the caller's device only because that was idle.
         has_company: although its place is `ALONE`, other runs have gone on.
@@ -83,6 +84,7 @@ class RunCourse(NamedTuple):
     may_restore: bool = True
     suspects_cleaner: bool = False
     suspects_search: bool = False
+    may_share_software: bool = True
 
 
 FIRST_COURSE: Final = RunCourse()
@@ -135,6 +137,9 @@ class RepeatPolicy:
         """The course after a discarded attempt; None if the run fails instead."""
         if not self.allows_repeats or course.place is RunPlace.IN_PLACE:
             return None
+        if discard.reason is DiscardReason.SOFTWARE and course.may_share_software:
+            self.start = self.start._replace(may_share_software=False)  # the runs of a job are alike
+            return course._replace(may_share_software=False, cause=discard.detail)
         if discard.reason is DiscardReason.NO_VIEW and course.may_view:
             if self.requires_view:
                 return None
@@ -158,6 +163,8 @@ class RepeatPolicy:
                 return None
         stays = course.stays + 1 if place is course.place else 0
         course = course._replace(place=place, stays=stays, cause=discard.detail)
+        if discard.reason is not DiscardReason.RECALLED:  # the repeat must rule out the mount as the cause
+            course = course._replace(may_share_software=False)
         if discard.reason is DiscardReason.UNSENT:
             return course._replace(extra=course.extra | set(discard.paths))
         if discard.reason is DiscardReason.CONFLICT:

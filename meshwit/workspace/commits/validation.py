@@ -45,6 +45,7 @@ class DiscardReason(enum.Enum):
     RECALLED = "waited for files while this device was idle"
     NO_VIEW = "needed something that a view lacks"
     PROCESSOR = "used an instruction that another processor lacks"
+    SOFTWARE = "needed its own copy of the software"
 
 
 _OF_FAULTS: Final = {
@@ -57,6 +58,7 @@ _OF_FAULTS: Final = {
     ViewFaultKind.MEMORY: DiscardReason.MEMORY,
     ViewFaultKind.RECALLED: DiscardReason.RECALLED,
     ViewFaultKind.PROCESSOR: DiscardReason.PROCESSOR,
+    ViewFaultKind.SOFTWARE: DiscardReason.SOFTWARE,
 }
 
 

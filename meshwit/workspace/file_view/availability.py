@@ -43,10 +43,12 @@ class ViewTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         arch: the caller's.
         is_required: a device that cannot mount a view must not use a copy instead.
+        shares_software: the run may use the device's software mount, and is repeated if that does not suffice.
     """
 
     arch: str
     is_required: bool = False
+    shares_software: bool = False
 
 
 class CallerView(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -11,6 +11,8 @@ from meshwit.workspace.path_stamps import CallInput
 
 CHANNEL_VARIABLE: Final = "MESHWIT_VIEW_CHANNEL"
 """Two descriptors: a socket to the server, and a byte that it sets when the running call needs validation."""
+TEMPLATE: Final = "template"
+"""The first argument with which `worker_main` becomes a template."""
 TRACED_CALLS: Final = 4
 """What later calls of a process use is mostly their own data, which is sent ahead only if their items name it."""
 
@@ -24,6 +26,8 @@ class ViewedPython(msgspec.Struct, frozen=True):
         blobs, scratch, pool_folder: the folders that it shares with its peer.
         is_home: this is the caller's device, whose view only serves to observe the calls of a named map.
         traces_inputs, trace, report: see `CallerContext`.
+        shares_software: its view uses the device's software mount, which is first checked for `job`.
+        is_template: it runs no call, but forks the processes that do.
     """
 
     device: str
@@ -40,6 +44,23 @@ class ViewedPython(msgspec.Struct, frozen=True):
     traces_inputs: bool = False
     trace: bytes = b""
     report: bytes = b""
+    shares_software: bool = False
+    job: str = ""
+    is_template: bool = False
+
+
+class ViewOrder(msgspec.Struct, frozen=True):
+    """What the server of a view starts with.
+
+    Attributes:
+        worker: the id of the process that enters the view.
+        inherited: if that is a launcher, the numbers of its descriptors for `worker_main` and for `CHANNEL_VARIABLE`.
+            None if a template has forked it.
+    """
+
+    python: ViewedPython
+    worker: int
+    inherited: tuple[int, int, int] | None
 
 
 class CallEnd(NamedTuple):

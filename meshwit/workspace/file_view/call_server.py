@@ -1,13 +1,13 @@
-"""Starts a worker process with the caller's own Python, in a view: `python -m meshwit.workspace.file_view.call_server`.
+"""Serves the view in which a worker process or a template runs the caller's own Python.
 
-Its arguments are those for `worker_main`, and the file with the `ViewedPython`. The process that the pool has started
-becomes the launcher, and then the worker process. A child stays outside, to serve the view until it is unmounted, and
-to obey `pycall.worker.viewed_calls`:
+The process that the pool has started is a launcher at first. This one stays outside, to serve the view until it is
+unmounted, and to obey `pycall.worker.viewed_calls` or the template:
 
     ("begin", folder, job)                              -> ("begun",)
     ("write-through", whether)                          -> ("switched",)
     ("list-read",)                                      -> ("read", the files that the call has read so far)
     ("report", an encoded CallReport)                   -> ("reported",)
+    ("discard",)                                        -> ("discarded", kind and detail of a fault or None)
     ("finish", CallEnd as a tuple)                      -> ("finished", kind and detail of a fault or None, CallStamps)
 """
 
@@ -18,14 +18,12 @@ import mmap
 import os
 import socket
 import sys
-import tempfile
 import threading
 import time
-import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
@@ -34,13 +32,21 @@ import meshwit
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
-from meshwit.system.disks.descriptors import open_descriptor
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
-from meshwit.system.mounting.launcher_client import LauncherLink, build_command
+from meshwit.system.mounting.forked_launcher import DEVICE_ROOT
+from meshwit.system.mounting.launcher_client import LauncherLink
+from meshwit.system.process_names import name_process
 from meshwit.workspace.ahead.folder_setup import RUN_ENDED
 from meshwit.workspace.entries import ContentPacker, Entries
-from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE, TRACED_CALLS, CallEnd, ViewedPython
+from meshwit.workspace.file_view.call_protocol import (
+    CHANNEL_VARIABLE,
+    TEMPLATE,
+    TRACED_CALLS,
+    CallEnd,
+    ViewedPython,
+    ViewOrder,
+)
 from meshwit.workspace.file_view.caller_files import CallerFiles, FileSource
 from meshwit.workspace.file_view.credentials import list_stores, locate_own_store, map_local_paths
 from meshwit.workspace.file_view.live.publisher import LiveRoute
@@ -48,11 +54,13 @@ from meshwit.workspace.file_view.mounted_view import MountedView, TaskOutcome, V
 from meshwit.workspace.file_view.named_maps.viewed_stamps import ViewedStamps
 from meshwit.workspace.file_view.queries import CommitChanges, DescribeCaller, ReportReads, ViewFaultError
 from meshwit.workspace.file_view.remote_files import PeerLink, RemoteFiles, send_quietly
+from meshwit.workspace.file_view.software.link import SoftwareLink, find_shareable
+from meshwit.workspace.file_view.software.messages import BeginTask
 from meshwit.workspace.file_view.traced_files import TracedFiles
 from meshwit.workspace.live_paths import LivePaths
 from meshwit.workspace.observations import ListingUse, TaskObservations, ViewFault, ViewFaultKind
 from meshwit.workspace.path_kinds import NO_ROOTS
-from meshwit.workspace.paths import display_path
+from meshwit.workspace.paths import display_path, is_bytecode
 
 _blob_store = lazy_module("meshwit.files.blob_store")
 
@@ -86,21 +94,24 @@ class _CallServer:
             libraries=find_libraries(caller.folder, profile.roots),
             has_live_paths=bool(python.live_paths),
             binds_libraries=python.is_home and not python.trace,  # they need to be observed only to be sent ahead
+            shared_software=find_shareable(caller.folder, profile.roots) if python.shares_software else frozenset(),
         )
+        software = SoftwareLink(BeginTask(python.job, access=python.access), worker) if shape.shared_software else None
         source = self._source = _choose_source(python, self._link)
         self._stamps = ViewedStamps(source, profile.roots or NO_ROOTS) if python.traces_inputs else None
         self._servers: set[str] = set()
         publish = self._publish if python.is_training else None
-        self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish)
+        self.view = MountedView(link, shape, source, Path(python.scratch), caller.folder, publish, software)
         if self.view.live:
             live = LivePaths(python.live_paths)
             self.view.live.route = LiveRoute(live, self._store, partial(self._link.send_live, live, worker))
         if python.traces_inputs:
             self.view.on_connect = self._note_server
-        if not python.is_training:
+        # A process can have only one interceptor, and the forks of a template need theirs.
+        if not (python.is_training or python.is_template):
             # On the caller's device, every service is the right one, and connections are only noted. A call that uses
             # its shared memory must leave the view there too, since the view would not see what it reads.
-            self.view.guard_local_services((lambda _: None) if python.is_home else self._link.ask)
+            self.view.intercept_calls((lambda _: None) if python.is_home else self._link.ask)
             self.view.guard_shared_memory()
         self.view.on_use = self._raise_flag
         self._raise_flag()
@@ -117,6 +128,10 @@ class _CallServer:
     def handle_command(self, message: tuple[Any, ...]) -> tuple[Any, ...]:
         match message:
             case ("begin", bytes(folder), job):
+                if self.view.software and (
+                    fault := self.view.software.begin(BeginTask(job, access=self._python.access))
+                ):
+                    self.view.fail(fault)
                 try:
                     self.view.begin(folder, job, self._roots)
                 except ViewFaultError as error:
@@ -130,10 +145,21 @@ class _CallServer:
                 return ("reported",)
             case ("list-read",):
                 return "read", self.view.list_read()
+            case ("discard",):
+                fault = self._discard()
+                return "discarded", fault and (int(fault.kind), fault.detail)
         fault, stamps = self._finish(CallEnd(*message[1]))
         if fault and self._servers:  # the process may keep a response for its next call
             self._raise_flag()
         return "finished", fault and (int(fault.kind), fault.detail), stamps
+
+    def _discard(self) -> ViewFault | None:
+        """End what a template has done. Return the reason if its forks, which have other views, would miss anything."""
+        outcome = self.view.finish(ContentPacker(self._store), has_processes=True)
+        send_quietly(self._link, ReportReads(outcome.read_blocks))
+        if written := [path for path in outcome.changes if not is_bytecode(path)]:
+            return ViewFault(ViewFaultKind.SPECIAL, f"writes {display_path(min(written))}")
+        return outcome.observations.fault
 
     def _report(self, line: bytes) -> None:
         for path, data in ((self._python.trace, RUN_ENDED), (self._python.report, line)):
@@ -203,62 +229,49 @@ def _choose_source(python: ViewedPython, link: PeerLink) -> FileSource:
 
 
 def _list_paths(python: ViewedPython) -> DevicePaths:
-    own = map(os.fsencode, (python.blobs, python.scratch, python.pool_folder))
+    own = map(os.fsencode, filter(None, (python.blobs, python.scratch, python.pool_folder)))
     user = python.caller.user
     sources = {_MODULES + b"/meshwit": os.fsencode(next(iter(meshwit.__path__)))}
+    if python.is_template:
+        sources[DEVICE_ROOT] = b"/"
     if python.is_training:  # it cannot move to the caller's device for a credential, so it gets this device's
         sources |= {path: locate_own_store(name) for path, name in list_stores(python.variables, user).items()}
     sources |= map_local_paths(python.local_paths, python.variables, user)
     return list_device_paths(user, is_home=python.is_home).including(own).replacing(sources)
 
 
-def _serve(python: ViewedPython, worker: int, lifeline: str, sockets: list[socket.socket], flag: int) -> None:
-    link, channel, workers_end = LauncherLink(sockets[0]), sockets[1], sockets[2].fileno()
-    sockets[2].close()
-    server = _CallServer(python, worker, link, mmap.mmap(flag, 1))
-    search_path = os.pathsep.join(filter(None, (os.fsdecode(_MODULES), python.variables.get("PYTHONPATH"))))
-    variables = server.paths.add_drivers(python.variables)
-    variables |= {"PYTHONPATH": search_path, CHANNEL_VARIABLE: f"{workers_end},{flag}"}
-    command = [python.caller.python, "-P", "-m", "meshwit.peer.exec.worker_main", lifeline]
+def serve_view(descriptors: Sequence[int]) -> NoReturn:
+    """The entry of the server; see `ProcessSources.start_viewed`."""
+    order_file, flag, errors, for_launcher, for_worker = descriptors
+    name_process("meshwit-view")
+    os.dup2(errors, 2)
+    with open(order_file, "rb") as file:
+        order = msgspec.msgpack.decode(file.read(), type=ViewOrder)
+    link = LauncherLink(socket.socket(fileno=for_launcher), device_root=b"" if order.inherited else DEVICE_ROOT)
+    server = _CallServer(order.python, order.worker, link, mmap.mmap(flag, 1))
     with contextlib.closing(server.view):
-        link.replace_launcher(command, Path(os.fsdecode(python.caller.folder)), variables)
-        threading.Thread(target=_serve_commands, args=(server, channel), daemon=True).start()
+        folder = Path(os.fsdecode(order.python.caller.folder))
+        if order.inherited:
+            _start_python(order.python, order.inherited, link, server.paths, folder)
+        else:
+            link.resume(folder)
+        threading.Thread(target=_serve_commands, args=(server, socket.socket(fileno=for_worker)), daemon=True).start()
         server.view.await_unmount()
+    os._exit(0)
+
+
+def _start_python(
+    python: ViewedPython, inherited: tuple[int, int, int], link: LauncherLink, paths: DevicePaths, folder: Path
+) -> None:
+    argument, channel, flag = inherited
+    search_path = os.pathsep.join(filter(None, (os.fsdecode(_MODULES), python.variables.get("PYTHONPATH"))))
+    variables = paths.add_drivers(python.variables) | {"PYTHONPATH": search_path, CHANNEL_VARIABLE: f"{channel},{flag}"}
+    role = [TEMPLATE] if python.is_template else []
+    command = [python.caller.python, "-P", "-m", "meshwit.peer.exec.worker_main", *role, str(argument)]
+    link.replace_launcher(command, folder, variables)
 
 
 def _serve_commands(server: _CallServer, channel: socket.socket) -> None:
     with channel, contextlib.suppress(ConnectionError):
         while True:
             launcher.send_message(channel, server.handle_command(launcher.receive_message(channel)[0]))
-
-
-def main() -> None:
-    """Fork the server, and become the launcher. This process must not have started a thread."""
-    lifeline, file = sys.argv[1], Path(sys.argv[2])
-    python, worker = msgspec.msgpack.decode(file.read_bytes(), type=ViewedPython), os.getpid()
-    file.unlink()
-    (for_launcher, launchers_end), (for_worker, workers_end) = socket.socketpair(), socket.socketpair()
-    with tempfile.TemporaryFile(dir=file.parent) as shared:  # conda's Python has no `memfd_create`
-        os.set_inheritable(flag := os.dup(shared.fileno()), True)
-        os.ftruncate(flag, 1)
-    # The pool knows this process by its id and its pipes, so the parent is the one to become the worker process.
-    if child := os.fork():
-        os.waitpid(child, 0)
-        for end in (launchers_end, workers_end):
-            end.set_inheritable(True)
-        command = build_command(launchers_end)
-        os.execv(command[0], command)
-    if os.fork() == 0:  # a task that waits for its children must not find this one
-        try:
-            launchers_end.close()
-            # The server outlives the worker process, and must not keep the pool's pipes open.
-            for descriptor in (0, 1):
-                os.dup2(open_descriptor(os.devnull, os.O_RDWR), descriptor)
-            _serve(python, worker, lifeline, [for_launcher, for_worker, workers_end], flag)
-        except BaseException:
-            traceback.print_exc()
-    os._exit(0)
-
-
-if __name__ == "__main__":
-    main()

@@ -14,9 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
-from meshwit.system import known_tools
-from meshwit.system.known_entries import name_tool
-from meshwit.system.mounting.device_paths import SHARED_MEMORY, SNAP_LAUNCHER
+from meshwit.system.mounting.device_paths import SHARED_MEMORY
 from meshwit.system.mounting.fuse import (
     OPENED_TO_EXECUTE,
     RENAME_NOREPLACE,
@@ -24,15 +22,16 @@ from meshwit.system.mounting.fuse import (
     NodeAttributes,
     OpenedFile,
     pack_names,
+    take_names,
 )
 from meshwit.workspace.file_view.blocks.block_size import BLOCK_BYTES, count_blocks
 from meshwit.workspace.file_view.nodes import PrivateContent, ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, describe_memory_use
 from meshwit.workspace.file_view.queries import ViewFaultError, join_path
+from meshwit.workspace.file_view.special_programs import check_program, is_locker
 from meshwit.workspace.file_view.write_layer import WriteLayer, refuse
 from meshwit.workspace.observations import (
     HAS_ATTRIBUTES,
-    HAS_CAPABILITIES,
     IS_OWN,
     MAY_ENTER,
     MAY_READ,
@@ -73,6 +72,8 @@ class ViewFilesystem:
         guards_memory: see `private_memory`.
         buffers_writes: see `FuseFilesystem`.
     """
+
+    sees_opens = True
 
     def __init__(
         self, layer: WriteLayer, disk: Path, reserved: tuple[bytes, ...], on_complete: Callable[[ViewNode | None], None]
@@ -303,7 +304,9 @@ class ViewFilesystem:
         found = self._nodes[node]
         if found.writers:
             return self._describe(found, is_watched=found.appenders == found.writers)
-        if not found.is_folder:
+        if found.is_folder:
+            self._layer.record.note_examined_folder(found.origin, self.thread)
+        else:
             self._layer.depend(found, Dependence.STATUS)
         return self._describe(found, is_watched=False)
 
@@ -408,15 +411,9 @@ class ViewFilesystem:
             raise self._ask_to_reopen(node)
         if flags & OPENED_TO_EXECUTE:
             self._require(node, MAY_ENTER)
-            self._layer.record.note_start(tool := name_tool(node.name), self.thread)
-            if known_tools.OWNER_CHANGERS.matches(tool):  # the kernel would refuse their calls without asking
-                raise ViewFaultError(ViewFaultKind.SPECIAL, f"ran {display_path(node.name)}")
-            if node.origin == SNAP_LAUNCHER:  # a confined snap could not see a copy either
-                raise ViewFaultError(ViewFaultKind.SPECIAL, "ran a snap")
-            if node.mode & (stat.S_ISUID | stat.S_ISGID) or self._rights(node) & HAS_CAPABILITIES:
-                raise ViewFaultError(
-                    ViewFaultKind.UNSUPPORTED, f"ran {display_path(node.name)}, which needs privileges"
-                )
+            if is_locker(node.name):
+                self._layer.record.note_locker()
+            check_program(node, self._rights(node))
         elif access != os.O_WRONLY:
             self._require(node, MAY_READ)
         if access != os.O_RDONLY or flags & os.O_TRUNC:
@@ -565,7 +562,4 @@ class ViewFilesystem:
         if not offset:
             names = self._layer.list_names(opened.node, self.thread)
             opened.records = pack_names([(b".", stat.S_IFDIR), (b"..", stat.S_IFDIR), *names.items()])
-        # No record is shorter than 32 bytes.
-        records = opened.records[offset : offset + size // 32]
-        count = sum(end <= size for end in itertools.accumulate(map(len, records)))
-        return b"".join(records[:count])
+        return take_names(opened.records, offset, size)

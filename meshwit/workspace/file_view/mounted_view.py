@@ -18,7 +18,7 @@ assert sys.platform == "linux" or not TYPE_CHECKING
 from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.system import SYSTEM
 from meshwit.system.mounting.device_paths import SHARED_MEMORY, SYSTEM_FOLDERS, DevicePaths
-from meshwit.system.mounting.fuse import EXPIRES_MINOR, FuseConnection
+from meshwit.system.mounting.fuse import FuseConnection
 from meshwit.system.mounting.intercepted_calls import answer_calls
 from meshwit.system.mounting.launcher_client import LauncherLink
 from meshwit.system.mounting.local_services import TcpServer, find_listener
@@ -29,6 +29,7 @@ from meshwit.workspace.entries import ContentPacker, Entries, describe_changes
 from meshwit.workspace.file_view.caller_files import FileSource
 from meshwit.workspace.file_view.filesystem import ViewFilesystem
 from meshwit.workspace.file_view.held_contents import HeldContents
+from meshwit.workspace.file_view.kept_names import SOFTWARE_CURRENT_S, can_expire
 from meshwit.workspace.file_view.layer_changes import collect_changes
 from meshwit.workspace.file_view.live.filesystem import LiveFilesystem
 from meshwit.workspace.file_view.live.publisher import LivePublisher
@@ -36,6 +37,8 @@ from meshwit.workspace.file_view.nodes import ViewNode
 from meshwit.workspace.file_view.private_memory import MEMORY_PROBE, PrivateMemory, describe_memory_use
 from meshwit.workspace.file_view.queries import CheckPort, FileBlocks, ViewFaultError, join_path
 from meshwit.workspace.file_view.read_tracking import TaskRecord
+from meshwit.workspace.file_view.software.link import NoSharingError, SoftwareLink, is_within
+from meshwit.workspace.file_view.software.messages import SoftwareShape, TaskNotice
 from meshwit.workspace.file_view.tracing_filesystem import NOT_TRACED, TracingFilesystem
 from meshwit.workspace.file_view.write_layer import LayerRules, WriteLayer
 from meshwit.workspace.input_trace import InputTrace
@@ -44,12 +47,8 @@ from meshwit.workspace.observations import Dependence, TaskObservations, ViewFau
 from meshwit.workspace.path_kinds import NO_ROOTS, PathKind, PathKinds, PathRoots, name_database
 from meshwit.workspace.paths import display_path, is_shared_library, remove_tree
 
-SOFTWARE_CURRENT_S: Final = 30.0
-"""Within a job, the software is compared with the caller's this often."""
 RELEASE_S: Final = 0.2
 """The kernel reports in the background that a file was closed."""
-DROP_VARIABLE: Final = "MESHWIT_FILE_VIEW_DROP"
-"""Set to behave as on Linux before 6.2."""
 _LINKS_MAX: Final = 40
 
 
@@ -63,6 +62,7 @@ class ViewShape(NamedTuple):
         traces_inputs: see `TracingFilesystem`.
         has_live_paths: see `LiveFilesystem`. It rules out the two before.
         binds_libraries: the `libraries` come straight from this device's disk, which is faster but not observed.
+        shared_software: the folders that come from the device's software mount, if the caller has them.
     """
 
     device: str
@@ -75,6 +75,7 @@ class ViewShape(NamedTuple):
     buffers_writes: bool = False
     has_live_paths: bool = False
     binds_libraries: bool = False
+    shared_software: frozenset[bytes] = frozenset()
 
 
 class TaskOutcome(NamedTuple):
@@ -110,12 +111,13 @@ def find_libraries(folder: bytes, roots: PathRoots | None) -> frozenset[bytes]:
 
 
 class MountedView:
-    """Owns a mount and the thread that serves it. Creating one raises OSError or ViewFaultError if that fails.
+    """Owns a mount and the thread that serves it. Creating one raises OSError, ViewFaultError or NoSharingError.
 
     Args:
         launcher: it is closed with the view.
         folder: the working directory of the first task.
         publish: applies each complete change while the view writes through, for a training. Raises ViewFaultError.
+        software: for a shape with shared software. It is closed with the view, but the driver begins its tasks.
 
     Attributes:
         private: a folder for the files of tasks.
@@ -123,7 +125,7 @@ class MountedView:
         on_use: called when a task first needs validation.
         on_fault: called when an attempt no longer counts.
         on_connect: called with the address of each TCP connection, if the view `intercepts_calls`.
-        intercepts_calls: `guard_local_services` has succeeded, which also lets traced programs use a debugger.
+        intercepts_calls: `intercept_calls` has succeeded, which also lets traced programs use a debugger.
     """
 
     def __init__(
@@ -134,8 +136,9 @@ class MountedView:
         scratch: Path,
         folder: bytes,
         publish: Callable[[Callable[[ContentPacker], Entries]], None] | None = None,
+        software: SoftwareLink | None = None,
     ) -> None:
-        self.launcher, self.shape = launcher, shape
+        self.launcher, self.shape, self.software = launcher, shape, software
         self.on_use: Callable[[], None] = lambda: None
         self.on_fault: Callable[[], None] = lambda: None
         self.on_connect: Callable[[str], None] = lambda _: None
@@ -152,6 +155,8 @@ class MountedView:
         self._memory: PrivateMemory | None = None
         with contextlib.ExitStack() as stack:
             stack.callback(launcher.close)
+            if software is not None:
+                stack.callback(software.close)
             self.private = make_private_folder(scratch)
             stack.callback(remove_tree, self.private)
             for name in ("mount", "contents"):
@@ -170,9 +175,12 @@ class MountedView:
         # A bind mount brings along all that is below it.
         binds = [bind for bind in binds if not any(bind[0].startswith(other + b"/") for other, _ in binds)]
         withheld = frozenset(map(self._resolve, shape.paths.withheld))
+        mount_points = {target: os.path.isdir(source) for target, source in binds}
+        hidden = withheld.union(shape.paths.hidden)
+        shared = self._join_software(self.software, mount_points, hidden) if self.software else []
         rules = LayerRules(
-            mount_points={target: os.path.isdir(source) for target, source in binds} | {MEMORY_PROBE: True},
-            hidden=withheld.union(shape.paths.hidden),
+            mount_points=mount_points | dict.fromkeys([*shared, MEMORY_PROBE], True),
+            hidden=hidden,
             withheld=withheld,
             exempt=shape.exempt,
             libraries=shape.libraries,
@@ -204,7 +212,25 @@ class MountedView:
         self._server = threading.Thread(target=self._serve, args=(device,), name="meshwit-view", daemon=True)
         self._server.start()
         # The launcher looks up its mount points in the view, so the server must be running by now.
+        if self.software is not None:
+            self.software.on_notice = self._take_notice
+            self.software.attach(self.launcher)
         self.launcher.enter([(source, target) for target, source in binds])
+
+    def _join_software(
+        self, software: SoftwareLink, mount_points: Mapping[bytes, bool], hidden: frozenset[bytes]
+    ) -> list[bytes]:
+        """Return the folders that the software mount provides. It must have the places for this device's paths."""
+        shape, covering = self.shape, (*mount_points, *hidden)
+        folders = sorted(root for root in shape.shared_software if not any(is_within(root, path) for path in covering))
+        inside = {path for path in covering if any(is_within(path, folder) for folder in folders)}
+        points = frozenset(point for point in mount_points.items() if point[0] in inside)
+        shared = SoftwareShape(shape.device, shape.user, shape.group, points, hidden & inside)
+        try:
+            software.join(shared, folders, self.private.parent)
+        except NoSharingError:
+            self.software = None
+        return software.folders
 
     def _write_generated(self) -> dict[bytes, bytes]:
         files = {}
@@ -216,7 +242,7 @@ class MountedView:
         return files
 
     def _resolve(self, path: bytes) -> bytes:
-        """Follow the caller's links in the parents of a mount point."""
+        """Follow the caller's links in the parents of a path."""
         *waiting, last = path.strip(b"/").split(b"/")
         resolved, links = b"/", 0
         while waiting:
@@ -255,23 +281,44 @@ class MountedView:
         """End the view's processes, and delete its files."""
         self._stack.close()
 
-    def guard_local_services(self, check: Callable[[CheckPort], object]) -> None:
-        """Where the kernel allows, ask before each connection to `localhost`. `check` raises ViewFaultError."""
+    def intercept_calls(self, check: Callable[[CheckPort], object] | None) -> None:
+        """Where the kernel allows, notice the calls that make no request to the view.
+
+        Args:
+            check: asked before each connection to `localhost`, and raises ViewFaultError.
+
+        Raises:
+            NoSharingError: the view shares software, and would not notice files that are moved there.
+        """
 
         def is_allowed(server: TcpServer) -> bool:
             self.on_connect(str(server.host))
             try:
-                if server.is_localhost:
+                if check and server.is_localhost:
                     check(CheckPort(server.port, find_listener(server.port)))
             except ViewFaultError as error:
                 self._note_error(error)
                 return False
             return True
 
-        with contextlib.suppress(OSError):
-            arguments = self.launcher.intercept_calls(), is_allowed, self.launcher.release_process
-            threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
-            self.intercepts_calls = True
+        try:
+            notifications = self.launcher.intercept_calls(connections=bool(check), moves=bool(self.software))
+        except OSError as reason:
+            if self.software:
+                raise NoSharingError(reason) from None
+            return
+        arguments = notifications, is_allowed, self.launcher.release_process, self._check_move
+        threading.Thread(target=answer_calls, args=arguments, name="meshwit-calls", daemon=True).start()
+        self.intercepts_calls = True
+
+    def _check_move(self, old: bytes, new: bytes) -> None:
+        assert self.software is not None
+        try:
+            with self._lock:
+                old, new = (os.path.normpath(self._resolve(path)) for path in (old, new))
+            self.software.check_move(old, new)
+        except ViewFaultError as error:
+            self._note_error(error)
 
     def guard_shared_memory(self) -> None:
         """Where the kernel allows, and unless the job has declared it local, replace `/dev/shm`."""
@@ -319,7 +366,7 @@ class MountedView:
 
     def _expire_software(self, changed: Iterable[tuple[ViewNode, bytes]]) -> None:
         for parent, name in changed:
-            self._connection.expire_name(parent.number, name, drop=not self._can_expire)
+            self._connection.expire_name(parent.number, name, drop=not can_expire(self._connection))
             self._connection.expire_attributes(parent.number)
 
     def fail(self, fault: ViewFault) -> None:
@@ -340,12 +387,16 @@ class MountedView:
     def finish(self, packer: ContentPacker, *, has_processes: bool) -> TaskOutcome:
         """End a task, and show the caller's files again. If it `has_processes`, they carry over to the next one."""
         still_written = self._await_releases() if has_processes else []
+        if self.software is not None:
+            self.software.finish()
         left_in_memory = self._memory and self._memory.find_leftover()
         with self._lock:
             record, changes = self._layer.record, Entries()
             record.conclude()
             if left_in_memory:
                 record.fail(describe_memory_use(left_in_memory).fault)
+            if lasting := self.software and self.software.fault:
+                record.fail(lasting)
             try:
                 changes = {} if record.observed.fault else self._collect(packer, still_written)
                 record.transient = [path for path in record.transient if record.classify(path) is PathKind.DATA]
@@ -365,7 +416,7 @@ class MountedView:
             self._names.clear()
             self._source.release_others({node.origin for node, _ in self._files.list_open()})
             self._layer.record = self._start_record(record.observed.folder)
-            if left_in_memory:  # the next task could use it without a request
+            if left_in_memory or lasting:  # the next task could use either without a request
                 self.on_use()
             if has_processes:
                 self._depend_on_open_files()
@@ -405,7 +456,7 @@ class MountedView:
         for path in changes if self._left_open else ():
             if fault := self._left_open.get(name_database(record.observed.lengthen(path))):
                 record.observed.omitted[path] = fault
-        return changes
+        return changes | self.software.list_bytecode(record.observed, packer) if self.software else changes
 
     def _await_releases(self) -> list[ViewNode]:
         """Return the files that are still open for writing, once the kernel has had time to report closed ones."""
@@ -435,17 +486,13 @@ class MountedView:
                 self._layer.record.still_open.add(node.origin)
                 self._layer.record.has_open_data |= kinds.is_data(node.origin)
 
-    @property
-    def _can_expire(self) -> bool:
-        return self._connection.minor >= EXPIRES_MINOR and not os.environ.get(DROP_VARIABLE)
-
     def _expire(self, names: Mapping[tuple[ViewNode, bytes], ViewNode], replaced: set[ViewNode], folder: bytes) -> None:
         """Make the next task look up every name, which shows what it uses."""
-        can_expire = self._can_expire
+        is_gentle = can_expire(self._connection)
         for (parent, name), node in names.items():
             # Older kernels can only drop a name. For the working directory or one above it, that would break `getcwd`.
-            if can_expire or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
-                self._connection.expire_name(parent.number, name, drop=node in replaced or not can_expire)
+            if is_gentle or not (node.is_folder and (folder + b"/").startswith(node.origin + b"/")):
+                self._connection.expire_name(parent.number, name, drop=node in replaced or not is_gentle)
 
     @contextlib.contextmanager
     def keep_leftovers(self, job: str) -> Iterator[None]:
@@ -469,6 +516,14 @@ class MountedView:
             unfinished = {node for node, is_written in self._files.list_open() if is_written and node is not closed}
             self._publish(lambda packer: collect_changes(self._layer, packer, unfinished))
             self._layer.reset(has_processes=True)
+
+    def _take_notice(self, notice: TaskNotice) -> None:
+        """This runs without the lock, since the program that has caused the notice may be making a request here too."""
+        if notice.fault is None:
+            self._layer.record.note_locker()
+        else:
+            self._layer.record.fail(notice.fault)
+            self.on_fault()
 
     def _note_error(self, error: Exception) -> None:
         if not isinstance(error, ViewFaultError):

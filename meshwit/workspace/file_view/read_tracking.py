@@ -82,8 +82,7 @@ class TaskRecord:
         self._lookups: Counter[bytes] = Counter()
         self._polls: dict[bytes, tuple[float, float]] = {}
         self._shown: dict[bytes, FileStatus | None] = {}
-        self._absences: dict[bytes, tuple[int, int]] = {}
-        self._starts: Counter[int] = Counter()
+        self._absences: dict[bytes, tuple[int, bytes]] = {}
         self._kinds: PathKinds | None = None
         self.roots: PathRoots | None = None
         self.has_open_data = False
@@ -164,13 +163,13 @@ class TaskRecord:
 
     def note_absence(self, path: bytes, thread: int) -> None:
         """Note that a thread has found a name absent. Only the first one matters; see `note_creation`."""
-        self._absences.setdefault(path, (thread, self._starts[thread]))
+        if path not in self._absences:
+            # A shell becomes its last command, so the thread alone does not identify the program.
+            self._absences[path] = thread, _read_command_name(thread)
 
-    def note_start(self, name: bytes, thread: int) -> None:
-        """Note that a thread becomes another program, as a shell does for its last command."""
-        self._starts[thread] += 1
-        if known_tools.LOCKERS.matches(name):
-            self.observed.possible_locks.add(self.observed.folder)
+    def note_locker(self) -> None:
+        """Note that the task starts a tool which takes a lock."""
+        self.observed.possible_locks.add(self.observed.folder)
 
     def _may_await(self, path: bytes) -> bool:
         """Return whether repeated lookups of a path can mean that the task is waiting for it to change.
@@ -223,6 +222,13 @@ class TaskRecord:
             if not is_code(name):
                 self._use_listing(path, ListingUse.SEARCH)
 
+    def note_examined_folder(self, path: bytes, thread: int) -> None:
+        """Note that a thread asks for the status of a folder.
+
+        Each import does that for the folders of modules. It confirms a listing if the module was in shared software.
+        """
+        self._possible_imports.get(thread, set()).discard(path)
+
     def conclude(self) -> None:
         """End the record. Listings that no import has followed count as searches."""
         for thread in list(self._possible_imports):
@@ -266,7 +272,8 @@ class TaskRecord:
         if stat.S_ISDIR(mode):
             self.lookups_before_mkdir[path] = self._lookups[path]
             # Some versions of `mkdir -p` test each folder first. Only a test by another program can have mattered.
-            if self._absences.get(path) in (None, (thread, self._starts[thread])) and _accepts_existing_folders(thread):
+            is_untested = self._absences.get(path) in (None, (thread, _read_command_name(thread)))
+            if is_untested and _accepts_existing_folders(thread):
                 self.observed.shared_folders.append(path)
 
     def note_append_to_empty(self, path: bytes, status: FileStatus | None, thread: int) -> None:
@@ -287,11 +294,16 @@ class TaskRecord:
 
 def _name_program(thread: int) -> list[bytes]:
     """Return the names of a thread's command and of its binary. They differ for scripts and for BusyBox."""
-    names = []
-    with contextlib.suppress(OSError), open(f"/proc/{thread}/comm", "rb", buffering=0) as file:
-        names.append(file.read().strip())
+    names = [_read_command_name(thread)]
+    with contextlib.suppress(OSError):
         names.append(os.path.basename(os.readlink(b"/proc/%d/exe" % thread)))
-    return list(map(name_tool, names))
+    return list(map(name_tool, filter(None, names)))
+
+
+def _read_command_name(thread: int) -> bytes:
+    with contextlib.suppress(OSError), open(f"/proc/{thread}/comm", "rb", buffering=0) as file:
+        return file.read(64).strip()
+    return b""
 
 
 def _accepts_existing_folders(thread: int) -> bool:

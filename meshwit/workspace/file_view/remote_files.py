@@ -127,6 +127,7 @@ class RemoteFiles:
     Attributes:
         link: that of the current step.
         may_give_back: the caller's device can repeat the current task.
+        began: when that first needed a file, by the monotonic clock; 0 until then.
         stalls: measures how long that has waited for files.
         fetched_bytes: how much that has requested, beyond what the device had.
     """
@@ -144,7 +145,7 @@ class RemoteFiles:
         self._names: dict[bytes, tuple[FolderNames, float]] = {}
         self._streams: dict[str, tuple[int, int, int]] = {}
         self._read_whole: set[tuple[bytes, bytes]] = set()
-        self._began, self.stalls = 0.0, StallMeter()
+        self.began, self.stalls = 0.0, StallMeter()
         self.fetched_bytes = 0
         self._name_version = lru_cache(256)(name_version)
 
@@ -159,7 +160,7 @@ class RemoteFiles:
         if self._used:
             self._expected = list(self._used & self._used_earlier if self._used_earlier else self._used)
             self._used_earlier = self._used | (self._used_earlier if len(self._used_earlier) < _KNOWN_MAX else set())
-        self._used, self._began = set(), 0.0
+        self._used, self.began = set(), 0.0
         self.stalls.begin_task()
         self.fetched_bytes = 0
         self._clear()
@@ -182,7 +183,7 @@ class RemoteFiles:
 
     def status(self, path: bytes, *, is_fresh: bool = False) -> FileStatus | None:
         """See `FileSource`."""
-        self._began = self._began or time.monotonic()
+        self.began = self.began or time.monotonic()
         if is_fresh:
             found = self.link.ask(ExaminePaths([path])).statuses[path]
         else:
@@ -277,14 +278,14 @@ class RemoteFiles:
 
     def _await(self, query: NeedBlocks | ExaminePaths) -> ViewAnswer:
         began = time.monotonic()
-        self._began = self._began or began
+        self.began = self.began or began
         answer = self.link.ask(query)
         now = time.monotonic()
         if IS_DEBUGGING:
             wanted = query.paths[0] if isinstance(query, ExaminePaths) else (query.file.path, query.file.blocks[0])
             log_debug("waited %.3f s for %s of %r", now - began, type(query).__name__, wanted)
         is_stalled = self.stalls.add_wait(
-            now - began, now - self._began, is_lookup=isinstance(query, ExaminePaths), was_queued=answer.was_queued
+            now - began, now - self.began, is_lookup=isinstance(query, ExaminePaths), was_queued=answer.was_queued
         )
         may_return = is_stalled and self.may_give_back and self.link.is_home_idle
         if may_return and self.link.ask(ExaminePaths([], reserves_slot=True)).is_home_idle:

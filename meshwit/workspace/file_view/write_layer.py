@@ -27,7 +27,8 @@ from meshwit.workspace.paths import display_path, is_code, parents
 
 MOVED_ENTRIES_MAX: Final = 20_000
 """A folder is moved file by file. A run that moves a larger one is repeated in place."""
-_STAND_IN: Final = FileStatus(stat.S_IFDIR | 0o555, rights=MAY_READ | MAY_ENTER)
+STAND_IN: Final = FileStatus(stat.S_IFDIR | 0o555, rights=MAY_READ | MAY_ENTER)
+"""The status of a folder that exists only for a mount."""
 
 
 class LayerRules(NamedTuple):
@@ -88,7 +89,7 @@ class WriteLayer:
         for folder, name in map(os.path.split, rules.hidden - rules.mount_points.keys()):
             self._hidden_names.setdefault(folder, []).append(name)
         self._written: set[ViewNode] = set()
-        self.root = ViewNode(ROOT_NODE, source.status(b"/") or _STAND_IN, b"/")
+        self.root = ViewNode(ROOT_NODE, source.status(b"/") or STAND_IN, b"/")
         self._unchanged = {b"/": self.root}
 
     # --- looking ---------------------------------------------------------------------------------------------------
@@ -111,7 +112,7 @@ class WriteLayer:
         is_system = path in SYSTEM_FOLDERS or (folder.is_system and path != self.rules.exempt)
         is_library = not is_system and (path in self.rules.libraries or (folder.is_software and not folder.is_system))
         if path in self.rules.mount_points:
-            status: FileStatus | None = _STAND_IN if self.rules.mount_points[path] else FileStatus(stat.S_IFREG)
+            status: FileStatus | None = STAND_IN if self.rules.mount_points[path] else FileStatus(stat.S_IFREG)
         elif path in self._above_mounts:
             status = self._find_parent_of_mount(path)
         elif path in self.rules.hidden or _is_process_record(path):
@@ -150,16 +151,16 @@ class WriteLayer:
         except ViewFaultError as error:  # this device's own folders may be below one that was not sent ahead
             if error.fault.kind is not ViewFaultKind.PRIVATE:
                 raise
-        return _STAND_IN
+        return STAND_IN
 
     def is_stand_in(self, node: ViewNode) -> bool:
         """Whether a node exists only for a mount, and shows nothing of the caller's."""
-        return node.status is _STAND_IN or node.origin in self.rules.mount_points
+        return node.status is STAND_IN or node.origin in self.rules.mount_points
 
     def list_names(self, folder: ViewNode, thread: int | None) -> dict[bytes, int]:
         """The names of a folder with the types of their modes; see `TaskRecord.list_names`."""
         names: dict[bytes, int] = {}
-        if folder.origin and folder.status is not _STAND_IN:
+        if folder.origin and folder.status is not STAND_IN:
             path = folder.origin
             is_constant = folder.is_system or (folder.is_software and thread is not None)
             found = self._list_software(folder) if is_constant else self.record.list_names(path, thread)
@@ -169,7 +170,7 @@ class WriteLayer:
             for name in (*self._hidden_names.get(path, ()), *records):
                 names.pop(name, None)
             names |= {node.name: node.mode for node in self.held.values() if node.parent is folder}
-        if folder.status is _STAND_IN:
+        if folder.status is STAND_IN:
             below = (*self._above_mounts, *self.rules.mount_points)
             names = {os.path.basename(path): 0 for path in below if os.path.dirname(path) == folder.origin}
         for name, child in folder.children.items():

@@ -1,1 +1,1 @@
-"""Worker processes that serve a single step or caller: on chosen GPUs, in a sandbox, or forked for it."""
+"""Worker processes that serve a single step or caller: on chosen GPUs, in a sandbox, or in a view."""

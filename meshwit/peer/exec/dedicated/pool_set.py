@@ -25,6 +25,7 @@ from meshwit.events import Lane
 from meshwit.files.live_output import OutputChunk, OutputCursor
 from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.exec.process_start import Fork
 
 ABORTED_STARTS_MAX: Final = 2
 """After this many steps of a caller have ended before their process had started, the next process keeps its first call.
@@ -116,6 +117,11 @@ class PoolSet:
             self.shared.prepare(step_id, setup, on_death=on_death, **options)
         else:
             self._steps[step_id] = _DedicatedStep(make_pool, setup, on_death, options, kept_for)
+
+    def use_template(self, step_id: int, fork: Fork) -> None:
+        """As `WorkerPool.use_template`, for a step in the shared pool."""
+        if isinstance(self.shared, WorkerPool):
+            self.shared.use_template(step_id, fork)
 
     def release(self, step_id: int) -> None:
         """Forget a step, and cancel it if a batch is unfinished."""

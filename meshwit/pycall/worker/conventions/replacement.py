@@ -39,6 +39,8 @@ def replace_open(wrap: Callable[[Function], Function]) -> None:
     original = io.open
     replace(io, "open", wrap)
     holders = [each for each in gc.get_referrers(original) if type(each) is dict]
+    # The collector does not know the modules that were frozen before a fork.
+    holders += [vars(module) for module in list(sys.modules.values()) if type(module) is ModuleType]
     for names in (vars(builtins), *holders):
         if names is not vars(sys.modules["_io"]) and "__wrapped__" not in names:
             names.update({name: io.open for name, value in list(names.items()) if value is original})

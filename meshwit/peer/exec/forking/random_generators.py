@@ -1,0 +1,67 @@
+"""Gives each fork of a template its own random numbers, as a new import of the same packages would.
+
+Packages such as Faker and scikit-learn create generators when they are imported. One that has taken its seed from the
+system gets a new seed in each fork. For any other, only the import knows how to choose one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import sys
+import weakref
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+
+class RandomGenerators:
+    """The generators of `random` and NumPy that imports have created."""
+
+    def __init__(self) -> None:
+        self._of_python = weakref.WeakSet[random.Random]()
+        self._of_numpy: list[Any] = []
+        self._entropy: set[int] = set()
+
+    @contextlib.contextmanager
+    def watch(self) -> Iterator[None]:
+        """Surround the imports, to learn which seeds come from the system."""
+        names: Any = vars(random)
+        seed, read_entropy = random.Random.seed, names["_urandom"]
+
+        def note_seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
+            (self._of_python.add if a is None else self._of_python.discard)(generator)
+            seed(generator, a, version)
+
+        def note_entropy(size: int) -> bytes:
+            data: bytes = read_entropy(size)  # NumPy asks `secrets`, which comes here
+            self._entropy.add(int.from_bytes(data))
+            return data
+
+        random.Random.seed, names["_urandom"] = note_seed, note_entropy  # type: ignore[method-assign, assignment]
+        yield
+        random.Random.seed, names["_urandom"] = seed, read_entropy  # type: ignore[method-assign]
+
+    def adopt(self, objects: Iterable[Any]) -> bool:
+        """Find the generators among new objects, and return whether all of them can be seeded again."""
+        bit_generator = getattr(sys.modules.get("numpy.random"), "BitGenerator", None)
+        kinds = (random.Random, bit_generator) if bit_generator else random.Random
+        for found in (value for value in objects if issubclass(type(value), kinds)):
+            if isinstance(found, random.Random):
+                if not (isinstance(found, random.SystemRandom) or found in self._of_python):
+                    return False
+            elif isinstance(seed := getattr(found._seed_seq, "entropy", None), int) and seed in self._entropy:
+                self._of_numpy.append(found)
+            else:
+                return False
+        return True
+
+    def reseed(self) -> None:
+        """Call this in each fork. Python itself reseeds the functions of `random`."""
+        for generator in self._of_python:
+            generator.seed()
+        for bit_generator in self._of_numpy:
+            bit_generator.state = type(bit_generator)().state
+        if numpy_random := sys.modules.get("numpy.random"):
+            numpy_random.seed()  # this also drops a normal deviate that it has kept
+        if of_torch := getattr(sys.modules.get("torch"), "default_generator", None):
+            of_torch.seed()

@@ -1,0 +1,92 @@
+"""Connects the steps of Python callers with the templates of this device. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from meshwit.codec import Buffer
+from meshwit.lazy import lazy_module
+from meshwit.peer.exec.forking.template_choice import ProgramStart, PythonProgram
+from meshwit.peer.exec.process_start import Fork
+from meshwit.peer.protocol.tasks import OpenStep
+from meshwit.pycall.program_imports import ProgramImports
+from meshwit.workspace.file_view.call_protocol import ViewedPython
+
+if TYPE_CHECKING:
+    from meshwit.peer.exec.forking import templates
+    from meshwit.peer.exec.forking.process_sources import ProcessSources
+else:
+    templates = lazy_module("meshwit.peer.exec.forking.templates")
+
+PRELOAD_AFTER_S: Final = 0.3
+"""A step without a batch then gets a template with all imports of its program. A batch would show which are needed."""
+
+
+class StepTemplates:
+    """Create it on the running loop.
+
+    Args:
+        sources: None on a system that cannot fork.
+        scratch: a folder for temporary files.
+    """
+
+    def __init__(self, sources: ProcessSources | None, scratch: str) -> None:
+        self._templates = templates.Templates(sources, scratch) if sources else None
+        self._programs: dict[int, PythonProgram] = {}
+        self._timers: dict[int, asyncio.TimerHandle] = {}
+
+    def open_at_home(self, number: int, opened: OpenStep) -> None:
+        """Follow a step of a caller on this device, which runs in the shared pool."""
+        if self._templates and opened.calling and opened.calling.program_imports:
+            self._open(number, opened, opened.calling.environment, None)
+
+    def open_in_view(
+        self,
+        number: int,
+        opened: OpenStep,
+        python: ViewedPython,
+        variables: Mapping[str, str],
+        template: ViewedPython | None,
+    ) -> Fork:
+        """Follow a step in a view, and return what starts its processes. Without a `template`, each starts afresh."""
+        assert self._templates is not None
+        self.close(number)
+        program = None
+        if template is not None:
+            program = self._open(number, opened, variables, msgspec.structs.replace(template, is_template=True))
+        return partial(self._templates.start_in_view, python, program)
+
+    def _open(
+        self, number: int, opened: OpenStep, variables: Mapping[str, str], viewed: ViewedPython | None
+    ) -> PythonProgram:
+        calling = opened.calling
+        assert calling is not None and self._templates is not None
+        imports = ProgramImports.unpack(calling.program_imports)
+        start = ProgramStart(calling.tenant, opened.job, calling.folder, imports.own_path)
+        cores = max(0, opened.cores, opened.resources.threads)
+        program = self._programs[number] = PythonProgram(start, imports, dict(variables), calling.path, cores, viewed)
+        self._timers[number] = asyncio.get_running_loop().call_later(PRELOAD_AFTER_S, self._templates.preload, program)
+        return program
+
+    def note_batch(self, number: int, read_pickles: Callable[[], Iterable[Buffer]]) -> Fork | None:
+        """Note a batch before it goes to the pool. For the first one at home, returns the step's template if any."""
+        program = self._programs.get(number)
+        if program is None or program.needed is not None or self._templates is None:
+            return None
+        self._timers.pop(number).cancel()
+        program.note_calls(read_pickles())
+        is_for_pool = program.viewed is None and self._templates.is_useful(program)
+        return partial(self._templates.start_at_home, program) if is_for_pool else None
+
+    def close(self, number: int | None = None) -> None:
+        """Forget a step, or all."""
+        for closed in list(self._programs) if number is None else [number]:
+            if timer := self._timers.pop(closed, None):
+                timer.cancel()
+            if (program := self._programs.pop(closed, None)) and self._templates:
+                self._templates.forget(program)
