@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 else:
     logging, log_file, home = map(lazy_module, ("logging", "meshwit.files.log_file", "meshwit.system.home"))
 
-IS_DEBUGGING: Final = bool(os.environ.get("MESHWIT_DEBUG"))
+DEBUG_VARIABLE: Final = "MESHWIT_DEBUG"
+IS_DEBUGGING: Final = bool(os.environ.get(DEBUG_VARIABLE))
 DEBUG_LOG: Final = "debug.log"
 BYTES_MAX: Final = 16 << 20
 """This holds the requests of about ten runs that each import a large package."""

@@ -90,6 +90,8 @@ _SERVER_MODULES: Final = (
     "meshwit.programs.view_runs",
     "meshwit.workspace.file_view.call_server",
     "meshwit.peer.exec.forking.template_main",
+    "encodings.idna",
+    "platformdirs",
 )
 """What the fork server imports besides the usual modules: those for copies, programs, views and templates."""
 

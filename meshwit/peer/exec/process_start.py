@@ -28,6 +28,7 @@ FORK_SERVER: Final = "forks"
 USUAL_MODULES: Final = (
     "meshwit.peer.exec.task_loader",
     "meshwit.plugins.python",
+    "meshwit.plugins.variables",
     "meshwit.pycall.worker.task_logging",
     "cloudpickle",
     "ctypes",

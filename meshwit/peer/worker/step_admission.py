@@ -213,7 +213,12 @@ class StepAdmission:
         assert opened.calling is not None and opened.calling.view is not None
         calling = _describe_calling(msgspec.structs.replace(opened.calling, environment=variables))
         # The roots of a job that this device has taken over are not among the caller's files.
-        return setup.fields | {"calling": calling, "roots": [], "view_step": (opened.calling.view.folder, opened.job)}
+        in_view: dict[str, Any] = {
+            "roots": [],
+            "folder_access": None,
+            "view_step": (opened.calling.view.folder, opened.job),
+        }
+        return setup.fields | {"calling": calling} | in_view
 
     def make_borrowed(
         self, opened: OpenStep, buffers: Sequence[Buffer], kinds: Sequence[str], bytes_of: Callable[[str], Buffer]

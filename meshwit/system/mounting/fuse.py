@@ -6,6 +6,7 @@ import contextlib
 import enum
 import errno
 import itertools
+import mmap
 import os
 import stat
 import struct
@@ -221,7 +222,8 @@ class FuseConnection:
     def serve(self) -> None:
         """Run until the mount is gone. After ENOSYS, the kernel stops making that kind of request."""
         # The kernel refuses a buffer that could not hold the largest write with its headers.
-        buffer = memoryview(bytearray(_WRITE_BYTES_MAX + 4096))
+        # Unlike a bytearray, a mapping takes memory only as far as requests fill it.
+        buffer = memoryview(mmap.mmap(-1, _WRITE_BYTES_MAX + 4096, flags=mmap.MAP_PRIVATE))
         while True:
             try:
                 size = os.readv(self._device, [buffer])

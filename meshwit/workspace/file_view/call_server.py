@@ -31,6 +31,7 @@ import meshwit
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
+from meshwit.files.debug_log import DEBUG_VARIABLE
 from meshwit.lazy import lazy_module
 from meshwit.system.mounting import launcher
 from meshwit.system.mounting.device_paths import DevicePaths, list_device_paths
@@ -266,6 +267,7 @@ def _start_python(
     argument, channel, flag = inherited
     search_path = os.pathsep.join(filter(None, (os.fsdecode(_MODULES), python.variables.get("PYTHONPATH"))))
     variables = paths.add_drivers(python.variables) | {"PYTHONPATH": search_path, CHANNEL_VARIABLE: f"{channel},{flag}"}
+    variables.pop(DEBUG_VARIABLE, None)  # in the view, the log would be the caller's
     role = [TEMPLATE] if python.is_template else []
     command = [python.caller.python, "-P", "-m", "meshwit.peer.exec.worker_main", *role, str(argument)]
     link.replace_launcher(command, folder, variables)

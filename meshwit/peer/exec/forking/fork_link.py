@@ -106,7 +106,7 @@ class ForkLink:
         process: the server's.
         is_usable: it may still take requests.
         is_ready: it has finished its imports.
-        on_answer: receives ("outdated",), and the messages that this class does not know.
+        on_answer: receives ("outdated", what has changed), and the messages that this class does not know.
     """
 
     def __init__(self, channel: socket.socket, process: ChildProcess) -> None:
@@ -197,10 +197,10 @@ class ForkLink:
             case ("ended", pid, _):
                 self._unwatched.discard(pid)
                 self._release(pid)
-            case ("refused", serial, is_outdated):
-                if is_outdated:
-                    self.is_usable = False
-                    self.on_answer(("outdated",))
+            case ("refused", serial, change):
+                if change and self.is_usable:
+                    self.on_answer(("outdated", change))
+                self.is_usable = False
                 if (process := self._requested.pop(serial)[0]).returncode is None:
                     process.place()
             case _:

@@ -1,7 +1,7 @@
 """The loop of a process that forks on request. It has no thread.
 
     ("fork", serial, entry, argument), with descriptors  -> ("forked", serial, pid), later ("ended", pid, exit code)
-                                                            or ("refused", serial, whether it is outdated)
+                                                            or ("refused", serial, what has changed, if anything)
     ("release", pid)                                     -> nothing
 
 It begins with ("ready",). It reaps a process only once that is released, so that the pid stays reserved as that of a
@@ -34,7 +34,7 @@ class ForkRequest(NamedTuple):
     Attributes:
         entry: `module:function`, which is called with the descriptors. It returns only in a process that is to become a
             worker process, with its lifeline.
-        argument: for the server's `admit`.
+        argument: for the server's `find_change`.
     """
 
     entry: str
@@ -58,16 +58,16 @@ class ForkServer:
     """Serves one channel.
 
     Args:
-        admit: returns whether this process is fit for a request's argument. After the first False it forks no more.
+        find_change: returns what makes this process outdated for the argument of a request. It then forks no more.
     """
 
     def __init__(
-        self, channel: socket.socket, admit: Callable[[Any], bool] = lambda _: True, service: OnDemand | None = None
+        self, channel: socket.socket, find_change: Callable[[Any], str] = lambda _: "", service: OnDemand | None = None
     ) -> None:
-        self._channel, self._admit, self._service = channel, admit, service
+        self._channel, self._find_change, self._service = channel, find_change, service
         self._running: set[int] = set()
         self._service_pid = 0
-        self._is_outdated = False
+        self._change = ""
         self._wake, self._waker = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
         # Python writes to the wakeup descriptor only for signals that have a handler.
@@ -111,11 +111,9 @@ class ForkServer:
         return None
 
     def _fork_for(self, serial: int, request: ForkRequest) -> ForkRequest | None:
-        self._is_outdated = self._is_outdated or not self._admit(request.argument)
-        if self._is_outdated:
-            send_answer(self._channel, "refused", serial, True)
-        elif (pid := self._fork()) < 0:
-            send_answer(self._channel, "refused", serial, False)
+        self._change = self._change or self._find_change(request.argument)
+        if self._change or (pid := self._fork()) < 0:
+            send_answer(self._channel, "refused", serial, self._change)
         elif pid:
             self._running.add(pid)
         else:

@@ -9,13 +9,16 @@ import operator
 import os
 import stat
 import sys
+import traceback
 from collections.abc import Callable, Iterator, Sequence
 from importlib.machinery import PathFinder
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.pycall.own_code import is_own_file
+from meshwit.system import known_tools
 from meshwit.system.mounting.device_paths import KERNEL_FOLDERS
 from meshwit.workspace.paths import is_bytecode
 
@@ -60,14 +63,18 @@ class ImportInputs:
         self._is_listed = used | {folder: True for folder in sys.path if not is_own_file(f"{folder}/")}
         self._stamps = self._read_stamps()
 
-    def are_unchanged(self, own_path: Sequence[str]) -> bool:
-        """Whether the imports would give the same result now, in the current folder and beside this own code."""
-        if self._folder not in ("", os.getcwd()) or self._read_stamps() != self._stamps:
-            return False
+    def find_change(self, own_path: Sequence[str]) -> str:
+        """Return a path that may give the imports another result, in the current folder and beside this own code."""
+        if self._folder not in ("", os.getcwd()):
+            return os.getcwd()
+        if changed := [path for path, stamp in self._read_stamps().items() if stamp != self._stamps[path]]:
+            return changed[0]
         importlib.invalidate_caches()
         found = ((name, PathFinder.find_spec(name, list(own_path))) for name in self._sought)
         # A folder without `__init__.py` counts as a package only if there is no other.
-        return not any(spec and (spec.origin or name not in sys.modules) for name, spec in found)
+        return next(
+            (spec.origin or name for name, spec in found if spec and (spec.origin or name not in sys.modules)), ""
+        )
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
         """Find nothing, but note each top-level name that is looked for."""
@@ -83,7 +90,7 @@ class ImportInputs:
         @functools.wraps(call)
         def watched(*arguments: Any, **named: Any) -> Any:
             if self._is_watching and call.__name__ == "getcwd":
-                self._folder = call()
+                self._folder = self._folder if _is_folder_unused(sys._getframe(1)) else call()
             elif self._is_watching and arguments and named.get("dir_fd") is None:
                 self._note(arguments[0], is_listed=False)
             return call(*arguments, **named)
@@ -110,6 +117,12 @@ class ImportInputs:
             return ""
         self._is_listed[path] = is_listed or self._is_listed.get(path, False)
         return path
+
+
+def _is_folder_unused(frame: FrameType) -> bool:
+    """Whether the module that asks for the current folder, perhaps through `os.path`, is known to do without it."""
+    askers = (str(outer.f_globals.get("__name__")) for outer, _ in traceback.walk_stack(frame))
+    return known_tools.FOLDER_READERS.matches(os.fsencode(next((name for name in askers if name != "posixpath"), "")))
 
 
 def _list_loaded_files() -> Iterator[str]:

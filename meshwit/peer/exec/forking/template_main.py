@@ -12,7 +12,7 @@ import socket
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -31,13 +31,10 @@ from meshwit.system.mounting.forked_launcher import ForkedLauncher
 from meshwit.workspace.file_view.call_protocol import CHANNEL_VARIABLE
 from meshwit.workspace.observations import ViewFaultKind
 
-_BEFORE_WATCH: Final = "multiprocessing.process", "threadpoolctl"
-"""The first stores the current folder without depending on it, and would tie most templates to one folder."""
-
 
 class _Template:
     def __init__(self, channel: socket.socket, order: TemplateOrder) -> None:
-        self._channel, self._order, self._admitted = channel, order, order.program.token
+        self._channel, self._order, self._checked = channel, order, order.program.token
         self._inputs, self._generators = ImportInputs(), RandomGenerators()
         self._view: socket.socket | None = None
         if descriptors := os.environ.pop(CHANNEL_VARIABLE, ""):
@@ -50,8 +47,6 @@ class _Template:
         """Import the modules. Ends the process if one of them is unsafe."""
         order = self._order
         self._enter(order.program)
-        for module in _BEFORE_WATCH:
-            importlib.import_module(module)
         with (
             _as_program(order),
             pause_collection(),
@@ -73,17 +68,17 @@ class _Template:
             return self._settle_view() or f"fails with {type(reason).__name__}"
         return safety.find_obstacle(self._inputs.written) or self._settle_view()
 
-    def admit(self, argument: Any) -> bool:
-        """Whether this process is what a program's own imports would give. That is checked once for each program."""
+    def find_change(self, argument: Any) -> str:
+        """Return what makes this process differ from a program's own imports. That is checked once for each program."""
         program = msgspec.convert(argument, ProgramStart)
-        if program.token == self._admitted:
-            return True
-        self._admitted = program.token
+        if program.token == self._checked:
+            return ""
+        self._checked = program.token
         try:
             self._enter(program)
-            return self._inputs.are_unchanged(program.own_path) and not self._settle_view()
+            return self._inputs.find_change(program.own_path) or self._settle_view()
         except OSError:
-            return False
+            return program.folder
 
     def _enter(self, program: ProgramStart) -> None:
         if self._view is not None:
@@ -116,7 +111,7 @@ def serve_template(order_file: int) -> int:
     with open(order_file, "rb") as file:
         template = _Template(channel, msgspec.msgpack.decode(file.read(), type=TemplateOrder))
     template.load()
-    lifeline = ForkServer(channel, template.admit).serve()
+    lifeline = ForkServer(channel, template.find_change).serve()
     template.leave()
     return lifeline
 

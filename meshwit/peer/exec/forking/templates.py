@@ -86,8 +86,6 @@ class Templates:
 
     def _fork(self, program: PythonProgram, entry: str, process: RequestedProcess) -> bool:
         """Request a process from a template, and return whether there is one."""
-        if process.attempts > 1 and (former := self._latest.get(program)) and former.link.is_usable:
-            return False  # it could not fork
         process.attempts = 1  # the attempts that count are those of the program
         try:
             template = self._find(program)
@@ -137,7 +135,9 @@ class Templates:
                 if IS_DEBUGGING:
                     log_debug("worker processes import %s themselves, since it %s", module, reason)
                 self._unsafe[software, module], template.is_explained = time.monotonic(), True
-            case ("outdated",):
+            case ("outdated", change):
+                if IS_DEBUGGING:
+                    log_debug("a template is outdated, because of %s", change)
                 template.is_explained = True
 
     def _list_unsafe(self, program: PythonProgram) -> dict[str, float]:
