@@ -124,6 +124,8 @@ class CallerContext(msgspec.Struct, frozen=True, array_like=True):
     """The pickled values that `calls` lacks because they may hold passwords, by path; see `assignments.capture`."""
     program_imports: bytes = b""
     """The packed `ProgramImports`, for the templates of its owner's devices; empty for a named map."""
+    is_ahead: bool = False
+    """Its stream will have no calls. It only lets templates load, before those of an executor that has just opened."""
 
     def by_name_only(self) -> CallerContext:
         """The context for a device that runs only allowed functions: it reveals only the caller's kind of system."""

@@ -23,7 +23,7 @@ ABSENT = {
     "time": r"CLOCK_(BOOTTIME|TAI)",
 }
 """What a build for glibc 2.12 lacks, such as conda-forge's Python 3.11.0."""
-GUARDED = {("linux.py", "mmap.MADV_HUGEPAGE"), ("linux.py", "os.O_TMPFILE"), ("fork_server.py", "os.pidfd_open")}
+GUARDED = {("linux.py", "mmap.MADV_HUGEPAGE"), ("linux.py", "os.O_TMPFILE")}
 REMOVAL = f"""import re
 for module, pattern in {ABSENT!r}.items():
     for name in filter(re.compile(pattern).fullmatch, dir(__import__(module))):

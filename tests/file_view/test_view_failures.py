@@ -31,11 +31,11 @@ def overrides():
 
 
 def list_processes(desk, word):
-    """Those on the second device that have a word in their command."""
+    """Those on the second device that have a word in their name or command."""
     found = []
     for pid in command("ip", "netns", "pids", desk.devices[1].host.name).split():
         with contextlib.suppress(psutil.NoSuchProcess):
-            if word in " ".join((process := psutil.Process(int(pid))).cmdline()):
+            if word in " ".join([(process := psutil.Process(int(pid))).name(), *process.cmdline()]):
                 found.append(process)
     return found
 
@@ -87,8 +87,8 @@ def test_the_server_of_a_python_call_dies(both, desk):
     body = "file = open('data'); time.sleep(1.5); open(f'{n}', 'w').write(file.read())"
     code = f"import meshwit, time\ndef f(n): {body}\n"
     process = both.start(f'echo content > data; python -c "{code}list(meshwit.Executor().map(f, range(12)))"')
-    wait_for(lambda: (both.folder / "0").exists() and list_processes(desk, "call_server"), "calls run")
-    for found in list_processes(desk, "call_server"):
+    wait_for(lambda: (both.folder / "0").exists() and list_processes(desk, "meshwit-view"), "calls run")
+    for found in list_processes(desk, "meshwit-view"):
         found.kill()
     both.finish(process)
     assert both("cat {0..11}").stdout == "content\n" * 12

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import logging
 import os
@@ -50,6 +51,7 @@ from meshwit.pycall.caller_state.main_file import describe_main_file, refuse_dur
 from meshwit.pycall.caller_state.module_archive import MODULES
 from meshwit.pycall.caller_state.module_settings import SETTINGS
 from meshwit.pycall.caller_state.state_capture import (
+    capture_ahead,
     capture_context,
     capture_imports,
     code_version,
@@ -64,6 +66,7 @@ from meshwit.pycall.pickling.array_buffers import wrap_buffer
 from meshwit.pycall.pickling.call_pickles import loaded, with_short_head
 from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling_errors import annotate_pickling_error
+from meshwit.pycall.program_imports import ProgramImports
 from meshwit.pycall.routing import CallPattern, CallRoute, PoolFeatures, choose_route, import_name
 from meshwit.pycall.shared_arrays import SharedArrays
 from meshwit.pycall.worker.file_guard import USES
@@ -336,6 +339,16 @@ class CallStreams:
         stream = self._stream(INTERNAL, StreamNeeds())
         stream.report(total=tasks)
         return stream
+
+    def preload(self, needs: StreamNeeds) -> None:
+        """Have the devices import this program's packages, unless calls have shown which of them are needed."""
+        with self._lock, contextlib.suppress(Exception):  # the first call will report the same
+            if self._streams or self._closed or self._initializer or needs.resources.gpu_count:
+                return
+            context = capture_ahead(self.id)
+            if ProgramImports.unpack(context.program_imports).stated:
+                # A template in a view can fetch files only while a stream is open, so this one stays.
+                self._former.append(self._open_stream(PICKLED, needs, CallerSnapshot(0, {PICKLED.activity: context})))
 
     def close(self, *, cancel_waiting: bool = False) -> None:
         """Stop accepting calls; `cancel_waiting` cancels unsent ones."""

@@ -39,6 +39,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds, parse_needs
 from meshwit.pycall.routing import import_name as import_name
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 from meshwit.requirements.resources import NamedResources, parse_resources
+from meshwit.system import SYSTEM
 from meshwit.workspace.file_view.availability import resolve_local_paths
 from meshwit.workspace.live_paths import check_live_paths, resolve_live_paths
 
@@ -54,6 +55,8 @@ else:
 Function = str | Callable[..., Any]
 AHEAD_SHARE_MAX: Final = 1 / 16
 """Fraction of memory for arguments that `map` reads ahead from a generator."""
+PRELOAD_AFTER_S: Final = 0.3
+"""Without a call by then, devices import all packages of the program. A call would show which of them it needs."""
 _SUBMITTED_PER_SLOT: Final = 8
 """If this is lower, the job always seems about to end, and slow devices idle. If higher, Dask keeps more results."""
 
@@ -132,6 +135,10 @@ class Executor(FuturesExecutor):
         """Calls of `map` that have not all been submitted."""
         self.on_demand = False
         """The caller may exit before the calls finish."""
+        self._preloading = threading.Timer(PRELOAD_AFTER_S, self._streams.preload, [self._needs])
+        self._preloading.name, self._preloading.daemon = "meshwit-preload", True
+        if SYSTEM.name == "linux":
+            self._preloading.start()
 
     @property
     def here(self) -> bool:
@@ -269,6 +276,7 @@ class Executor(FuturesExecutor):
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop accepting calls; `cancel_futures` cancels unsent ones."""
+        self._preloading.cancel()
         with self._lock:
             runs = self._runs[:]
             self._runs.clear()
@@ -282,6 +290,7 @@ class Executor(FuturesExecutor):
 
     def cancel(self) -> None:
         """Stop accepting calls and cancel all pending and running ones."""
+        self._preloading.cancel()
         _open_executors.discard(self)
         with self._lock:
             self._runs.clear()
@@ -318,6 +327,7 @@ class Executor(FuturesExecutor):
         return future
 
     def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        self._preloading.cancel()
         if isinstance(series.function, str):
             futures = self._streams.call_activity(series, calls, places)
         else:

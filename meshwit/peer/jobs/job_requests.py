@@ -265,6 +265,8 @@ class JobRequests:
             elif isinstance(event, StreamEvent):
                 on_event(event)
 
+        if asked.calling is not None and asked.calling.is_ahead:
+            return stream
         if asked.calling is not None:
             job.feed.watch(report, after=0)  # the first ones came as it started
         if asked.calling is not None and whole is None:

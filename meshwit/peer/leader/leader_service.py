@@ -326,6 +326,7 @@ class LeaderService:
             view=calling.view if calling else None,
             estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
         )
+        leader.prepares_workers = bool(calling and calling.is_ahead)
         if calling and calling.live_paths:
             leader.forbid_duplicates()
         running = RunningJob(

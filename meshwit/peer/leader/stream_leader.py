@@ -126,6 +126,8 @@ class StreamLeader(Leader):
         self._queue: deque[Any] = deque()
         self.direct = 0
         """Number of calls that tasks served directly, bypassing this leader."""
+        self.prepares_workers = False
+        """Workers get the step as soon as it starts, and not with their first items."""
         self._closed = False
         self._shown_numbers = array("q")
         self._expected = self._failed = self._uncounted = 0
@@ -142,6 +144,8 @@ class StreamLeader(Leader):
         eligible = self._dispatcher.eligible(self._step, self._activities)
         if eligible or self._dispatcher.may_get_workers(self._step, self._activities):
             self._dispatcher.open(self._step, self._activities, eligible, now)
+            if self.prepares_workers:
+                self._dispatcher.prepare_ahead(self._step)
             self._report_excluded(now)
         else:
             workers, requires = self._dispatcher.workers.values(), self._step.settings.requires

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -23,9 +22,6 @@ if TYPE_CHECKING:
 else:
     templates = lazy_module("meshwit.peer.exec.forking.templates")
 
-PRELOAD_AFTER_S: Final = 0.3
-"""A step without a batch then gets a template with all imports of its program. A batch would show which are needed."""
-
 
 class StepTemplates:
     """Create it on the running loop.
@@ -38,7 +34,6 @@ class StepTemplates:
     def __init__(self, sources: ProcessSources | None, scratch: str) -> None:
         self._templates = templates.Templates(sources, scratch) if sources else None
         self._programs: dict[int, PythonProgram] = {}
-        self._timers: dict[int, asyncio.TimerHandle] = {}
 
     def open_at_home(self, number: int, opened: OpenStep) -> None:
         """Follow a step of a caller on this device, which runs in the shared pool."""
@@ -70,7 +65,8 @@ class StepTemplates:
         start = ProgramStart(calling.tenant, opened.job, calling.folder, imports.own_path)
         cores = max(0, opened.cores, opened.resources.threads)
         program = self._programs[number] = PythonProgram(start, imports, dict(variables), calling.path, cores, viewed)
-        self._timers[number] = asyncio.get_running_loop().call_later(PRELOAD_AFTER_S, self._templates.preload, program)
+        if calling.is_ahead:
+            self._templates.preload(program)
         return program
 
     def note_batch(self, number: int, read_pickles: Callable[[], Iterable[Buffer]]) -> Fork | None:
@@ -78,7 +74,6 @@ class StepTemplates:
         program = self._programs.get(number)
         if program is None or program.needed is not None or self._templates is None:
             return None
-        self._timers.pop(number).cancel()
         program.note_calls(read_pickles())
         is_for_pool = program.viewed is None and self._templates.is_useful(program)
         return partial(self._templates.start_at_home, program) if is_for_pool else None
@@ -86,7 +81,5 @@ class StepTemplates:
     def close(self, number: int | None = None) -> None:
         """Forget a step, or all."""
         for closed in list(self._programs) if number is None else [number]:
-            if timer := self._timers.pop(closed, None):
-                timer.cancel()
             if (program := self._programs.pop(closed, None)) and self._templates:
                 self._templates.forget(program)

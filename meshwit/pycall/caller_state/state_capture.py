@@ -18,6 +18,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
+import msgspec
+
 from meshwit.pycall.assignments.capture import ASSIGNMENTS
 from meshwit.pycall.caller_context import CallerContext
 from meshwit.pycall.caller_state.import_capture import describe_imports
@@ -152,9 +154,7 @@ def capture_context(
     prepared = pack_initializer(initializer, main)
     version = code_version() + _edits.version(_code.modules())
     tenant = "-".join(filter(None, (_RUN, str(version), "" if reuses_processes else owner)))
-    folder = os.getcwd()
-    path = [str(os.path.join(folder, each)) for each in sys.path]  # messages take no subclasses of str
-    path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
+    path = _list_path(folder := os.getcwd())
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
     loaded = _code.modules()
@@ -190,6 +190,20 @@ def capture_context(
         umask=SYSTEM.poll_umask(),
         system=describe_system(folder),
         private_assignments=private_assignments,
+    )
+
+
+def capture_ahead(owner: str) -> CallerContext:
+    """Describe only what templates need. Nothing is pickled, so any thread may call this while the program runs."""
+    folder = os.getcwd()
+    context = CallerContext(f"{_RUN}-ahead-{owner}", folder, _list_path(folder), dict(os.environ), is_ahead=True)
+    return msgspec.structs.replace(context, program_imports=capture_imports(context, imports_main=False))
+
+
+def _list_path(folder: str) -> list[str]:
+    path = [str(os.path.join(folder, each)) for each in sys.path]  # messages take no subclasses of str
+    return path + sorted(
+        {_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path)
     )
 
 

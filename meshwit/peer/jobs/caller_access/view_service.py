@@ -21,6 +21,7 @@ import msgspec
 assert sys.platform == "linux" or not TYPE_CHECKING
 
 from meshwit.codec import Buffer
+from meshwit.files.debug_log import IS_DEBUGGING, log_debug
 from meshwit.model.ids import PeerId
 from meshwit.peer.cache.block_folder import open_block_folder
 from meshwit.peer.jobs.caller_access.block_fetcher import BlockDemand, BlockFetcher
@@ -202,6 +203,8 @@ class ViewService:
         return await self._ask(peer, query)
 
     async def _ask(self, peer: PeerId, query: ViewQuery, step: int = 0, item: int | None = None) -> ViewAnswer:
+        if IS_DEBUGGING:
+            log_debug("query %s", type(query).__name__)
         key, asked_at = (peer, next(self._serials)), self._loop.time()
         waiting: asyncio.Future[ViewAnswer] = self._loop.create_future()
         self._pending[key] = waiting

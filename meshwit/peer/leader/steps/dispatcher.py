@@ -472,6 +472,12 @@ class Dispatcher:
         if unwanted:
             self._effects.append(SendToWorker(peer, CancelItems(step.number, span(unwanted))))
 
+    def prepare_ahead(self, step: StepRun) -> None:
+        """Give a step without items to those of its workers that use the caller's own software."""
+        for peer in sorted(set(step.workers) - step.opened):
+            if peer in step.viewers or ((worker := self.workers.get(peer)) and worker.home):
+                self._prepare(step, peer, [])
+
     def _prepare(self, step: StepRun, peer: PeerId, adopted: list[tuple[int, int]]) -> None:
         step.opened.add(peer)
         step.given_to.add(peer)
